@@ -160,6 +160,7 @@ def _backup(project: Project, cluster: ClusterFacts) -> BackupPolicy | None:
         return None
     given = {key: each for key, each in value.plain().items() if not key.startswith("x-")}
     given.pop("exclude", None)
+    given["max_freeze_ns"] = given.pop("max_freeze", None)
     given["cron"] = stored_cron(given.get("cron"))
     if cluster.feature_level >= BackupPolicy.newer["project"]:
         given["project"] = project.name

@@ -201,7 +201,7 @@ SERVICE: dict[str, Form] = {
 }
 _BACKUP = keyed(
     forms(f.text, "target cron time_zone rehearse")
-    | {"keep": named(f.integer), "stop_tasks": f.flag, "exclude": _TEXTS}
+    | {"keep": named(f.integer), "stop_tasks": f.flag, "max_freeze": f.duration, "exclude": _TEXTS}
 )
 
 

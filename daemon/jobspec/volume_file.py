@@ -37,6 +37,7 @@ _BACKUP = BlockDef(
         time_zone="string",
         before="string",
         stop_tasks="bool",
+        max_freeze="duration",
         rehearse="string",
     ),
     (Child("keep", None),),
@@ -120,6 +121,7 @@ def _backup(fields: Fields, reader: Reader) -> BackupPolicy:
     given = dict(fields.values)
     if not given.pop("enabled", True):
         return NO_BACKUP
+    given["max_freeze_ns"] = given.pop("max_freeze", None)
     given["cron"] = stored_cron(given.get("cron"))
     # a text that is not a number becomes 0, which `check_volume` then reports
     keep = {

@@ -20,7 +20,11 @@ from daemon.compose.plan import ProjectPlan
 from daemon.model.errors import PermissionDenied
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.storage.backup_policy import NO_BACKUP, BackupPolicy
-from daemon.model.storage.local_data import anonymous_paths, leaves_anonymous_volume_unused
+from daemon.model.storage.local_data import (
+    anonymous_paths,
+    has_one_anonymous_volume,
+    leaves_anonymous_volume_unused,
+)
 from daemon.model.storage.seeds import writable_copies
 from daemon.model.storage.shared_volumes import HAS_DOCKER, circle_of, volume_constraints, without_volumes
 from daemon.model.storage.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, VolumeKind, anonymous_name
@@ -105,9 +109,17 @@ def _with_deployed_pins(job: Job, deployed: Job | None) -> Job:
     return job.with_tasks(pinned)
 
 
-def _backs_up_anonymous(job: Job, group: TaskGroup, plan: ProjectPlan, *, is_pinned_later: bool) -> bool:
+def _has_own_policy(job: Job, group: TaskGroup, plan: ProjectPlan) -> bool:
+    """Whether the file wants other backups of the group's anonymous volumes than those that the servers would give."""
+    if plan.backup is not None:
+        return group.keep_anonymous_volumes and (job.colocate or job.uses_private_network)
+    is_new = anonymous_name(job.id, group.name) not in plan.cluster.volumes
+    return plan.refuses_backups and is_new and has_one_anonymous_volume(job, group)
+
+
+def _creates_anonymous(job: Job, group: TaskGroup, plan: ProjectPlan, *, is_pinned_later: bool) -> bool:
     """A service that has no anonymous volume gets none: it would have to be restored, and would hide the real ones."""
-    if not group.keep_anonymous_volumes or not (job.colocate or job.uses_private_network):
+    if not _has_own_policy(job, group, plan):
         return False
     if job.colocate and anonymous_name(job.id, group.name) in plan.cluster.volumes:
         # it may have the data of an earlier image, to which a rollback returns
@@ -123,13 +135,12 @@ def needed(
     """`node_id`: for new volumes. `is_pinned_later`: without the volumes that only a pin can call for."""
     job = _with_deployed_pins(job, plan.cluster.job)
     names = plan.volumes | dict.fromkeys(ended_schedules(job, plan), True)
-    if plan.backup is not None:
-        groups = (
-            group
-            for group in job.task_groups
-            if _backs_up_anonymous(job, group, plan, is_pinned_later=is_pinned_later)
-        )
-        names |= {anonymous_name(job.id, group.name): True for group in groups}
+    groups = (
+        group
+        for group in job.task_groups
+        if _creates_anonymous(job, group, plan, is_pinned_later=is_pinned_later)
+    )
+    names |= {anonymous_name(job.id, group.name): True for group in groups}
     homes = {home.volume: home for home in plan.homes.values()}
     before = plan.cluster.job.task_groups if plan.cluster.job is not None else ()
     has_copies = any(any(writable_copies(task)) for group in before for task in group.tasks)

@@ -6,7 +6,8 @@ import re
 from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Problem, Report
-from daemon.model.storage.backup_policy import BackupPolicy
+from daemon.model.base import NS_PER_S
+from daemon.model.storage.backup_policy import LONGEST_FREEZE_NS, BackupPolicy
 from daemon.model.storage.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, DynamicVolume
 lazy from daemon.jobspec import cron
 lazy from daemon.model.storage.backup import KEEP_KEYS
@@ -100,6 +101,16 @@ def _check_backup(policy: BackupPolicy, report: Report) -> None:
         report.error("rehearse", problem)
     if problem := cron.zone_problem(policy.time_zone):
         report.error("time_zone", problem)
+    if policy.max_freeze_ns is not None:
+        report.need(
+            NS_PER_S <= policy.max_freeze_ns <= LONGEST_FREEZE_NS,
+            "max_freeze",
+            f"max_freeze must be from 1s to {LONGEST_FREEZE_NS // NS_PER_S}s",
+            "for a longer pause, set stop_tasks",
+        )
+        report.need(
+            policy.freezes, "max_freeze", "with stop_tasks or before, nothing is frozen", "remove max_freeze"
+        )
     for key, count in policy.keep.items():
         report.need(key in KEEP_KEYS, "keep", f'keep has no key "{key}"', f"it has {', '.join(KEEP_KEYS)}")
         report.need(0 < count < 10**6, "keep", f"keep.{key} must be a number of snapshots from 1 to 999999")

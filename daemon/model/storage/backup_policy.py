@@ -4,13 +4,22 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from daemon.model.base import Wire
+from daemon.model.base import NS_PER_S, Wire
+
+DEFAULT_FREEZE_NS = 10 * NS_PER_S
+#: a freeze needs no right to stop tasks, so it must not be able to become a stop.
+LONGEST_FREEZE_NS = 60 * NS_PER_S
 
 
 class BackupPolicy(Wire, frozen=True, kw_only=True):
     """The `backup` block of a volume."""
 
-    newer: ClassVar[dict[str, int]] = {"project": 7, "stops_if_unfrozen": 7, "is_default": 7}
+    newer: ClassVar[dict[str, int]] = {
+        "project": 7,
+        "stops_if_unfrozen": 7,
+        "is_default": 7,
+        "max_freeze_ns": 7,
+    }
 
     target: str = ""
     #: "": only on request.
@@ -21,6 +30,8 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
     #: an action of a job that uses the volume.
     before: str = ""
     stop_tasks: bool = False
+    #: None: `DEFAULT_FREEZE_NS`, or what a volume says that is frozen with this one.
+    max_freeze_ns: int | None = None
     #: for a project that had `stop_tasks`: a backup that cannot freeze stops the tasks.
     stops_if_unfrozen: bool = False
     #: when the jobs that write to the volume are rehearsed, as a cron expression; "": only on request.
@@ -61,6 +72,7 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
             target=other.target,
             before=other.before,
             stop_tasks=other.stop_tasks,
+            max_freeze_ns=other.max_freeze_ns,
             stops_if_unfrozen=other.stops_if_unfrozen,
         )
 

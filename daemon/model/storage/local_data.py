@@ -5,7 +5,8 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Any
 
-from daemon.model.job import Task, TaskGroup, VolumeRequest
+from daemon.model.enums import JobType
+from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
 from daemon.model.storage.config_mounts import MOUNT_KEYS, listed
 from daemon.model.storage.seeds import mount_blocks
 
@@ -107,6 +108,12 @@ def may_have_anonymous_volume(group: TaskGroup) -> bool:
     if not group.keep_anonymous_volumes:
         return False
     return not (group.uses_private_network and leaves_anonymous_volume_unused(group))
+
+
+def has_one_anonymous_volume(job: Job, group: TaskGroup) -> bool:
+    """Whether all instances of a lasting service keep their anonymous volumes in one place, which a backup can take."""
+    is_lasting = job.type is JobType.SERVICE and job.rehearsal is None
+    return is_lasting and group.keep_anonymous_volumes and (job.colocate or group.count == 1)
 
 
 def _is_shared(volume: VolumeRequest) -> bool:

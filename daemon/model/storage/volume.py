@@ -145,7 +145,7 @@ class OperationResult(Wire, frozen=True, kw_only=True):
 class VolumeOperation(Wire, frozen=True, kw_only=True):
     """A move, restore or backup; see daemon/state/apply/volume_operations.py."""
 
-    newer: ClassVar[dict[str, int]] = {"freezes": 7}
+    newer: ClassVar[dict[str, int]] = {"max_freeze_ns": 7}
 
     id: str
     kind: str
@@ -167,8 +167,8 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     is_scheduled: bool = False
     #: the users keep their allocations until the switch.
     pauses: bool = False
-    #: its step `backup` reads the volumes as they were in one freeze of their writers.
-    freezes: bool = False
+    #: its step `backup` reads the volumes as they were in one freeze of their writers, of at most this length.
+    max_freeze_ns: int = 0
     #: the id of the record that runs restic for all of them, or for those of its node if a backup has several.
     performer: str = ""
     #: the writer whose snapshots are restored.
@@ -187,6 +187,10 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     previous: OperationResult | None = None
     #: when the current step began, or the operation ended.
     modify_time_ns: int = 0
+
+    @property
+    def freezes(self) -> bool:
+        return self.max_freeze_ns > 0
 
 
 class DynamicVolume(Wire, frozen=True, kw_only=True):

@@ -333,7 +333,14 @@ class Backups:
             async with self._site.backups:
                 await self._for_each_volume(lambda each: self._outline(each, stills[each.record.storage_id]))
             # not in turn with other backups: two of them could each wait for the other's node
-            moment = Moment(self._site, self._volumes, records, list(stills.values()), self._meet)
+            moment = Moment(
+                self._site,
+                self._volumes,
+                records,
+                list(stills.values()),
+                self._meet,
+                self._operation.max_freeze_ns,
+            )
             tags = (await moment.capture()).tags
 
             async def store(member: _Member) -> None:

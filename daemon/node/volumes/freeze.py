@@ -22,8 +22,6 @@ from plugins.cgroups import freezer
 from plugins.driver import DriverError
 from plugins.python_command import python_command
 
-#: the longest freeze.
-LIMIT_S = 10.0
 _GUARD_START_S = 30.0
 _POLL_S = 0.005
 _RECORDS = "frozen"
@@ -82,9 +80,10 @@ async def require_freezable(site: Site, volumes: Sequence[DynamicVolume]) -> Non
 class Freeze:
     """One attempt. Use `prepared`, which owns its guard and its record."""
 
-    def __init__(self, site: Site, volumes: Sequence[DynamicVolume]) -> None:
+    def __init__(self, site: Site, volumes: Sequence[DynamicVolume], limit_s: float) -> None:
         self._site = site
         self._volumes = volumes
+        self.limit_s = limit_s
         self._attempts = self._live_attempts()
         self._cgroups: list[str] = []
         self._frozen: list[User] = []
@@ -113,9 +112,9 @@ class Freeze:
             if self._cgroups:
                 stack.push_async_callback(in_thread, record.unlink, missing_ok=True)
                 await in_thread(_write_record, record, self._cgroups)
-            self.until_s = time.monotonic() + LIMIT_S
+            self.until_s = time.monotonic() + self.limit_s
             if self._cgroups:
-                await stack.enter_async_context(_guarded(self._cgroups))
+                await stack.enter_async_context(_guarded(self._cgroups, self.limit_s))
             stack.callback(self.end)
             yield
 
@@ -147,7 +146,7 @@ class Freeze:
         if self.lasted_s or self._live_attempts() != self._attempts:
             raise NotFrozen("a task was started or stopped during the freeze")
         if not self._is_in_time():
-            raise NotFrozen(f"the freeze has reached its limit of {LIMIT_S:g} s")
+            raise NotFrozen(f"the freeze has reached its `max_freeze` of {self.limit_s:g} s")
         if not is_held:
             raise NotFrozen("another program has thawed a task")
 
@@ -163,10 +162,10 @@ class Freeze:
 
 
 @asynccontextmanager
-async def _guarded(cgroups: Sequence[str]) -> AsyncIterator[None]:
+async def _guarded(cgroups: Sequence[str], limit_s: float) -> AsyncIterator[None]:
     """Raises: NotFrozen, OSError."""
     pipe = asyncio.subprocess.PIPE
-    command = python_command("plugins.cgroups.freezer", str(LIMIT_S), *cgroups)
+    command = python_command("plugins.cgroups.freezer", str(limit_s), *cgroups)
     guard = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, start_new_session=True)
     assert guard.stdout is not None
     try:

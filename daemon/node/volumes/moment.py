@@ -14,8 +14,9 @@ from functools import partial
 from daemon.aio.futures import all_or_cancel
 from daemon.aio.threads import in_thread
 from daemon.api.volume_data import FreezeVerdict, Meeting
+from daemon.model.base import NS_PER_S
 from daemon.model.storage.volume import DynamicVolume
-from daemon.node.volumes.freeze import LIMIT_S, Freeze, NotFrozen
+from daemon.node.volumes.freeze import Freeze, NotFrozen
 from daemon.node.volumes.pause import Volumes
 from daemon.node.volumes.site import Site
 from daemon.node.volumes.still import Interrupted, Still
@@ -44,7 +45,9 @@ async def in_pass(work: Callable[[Callable[[], bool]], None], freeze: Freeze | N
         await in_thread(work, goes_on)
     except Interrupted:
         if freeze is not None and not freeze.lasted_s:
-            raise NotFrozen(f"the last changes were not copied within {LIMIT_S:g} s") from None
+            raise NotFrozen(
+                f"the last changes were not copied within the `max_freeze` of {freeze.limit_s:g} s"
+            ) from None
         raise NotFrozen("a task was started or stopped during the freeze") from None
     except OSError as error:
         raise NotFrozen(f"the changing files cannot be copied: {error}") from None
@@ -60,12 +63,14 @@ class Moment:
         records: Sequence[DynamicVolume],
         stills: Sequence[Still],
         meet: Meet,
+        max_freeze_ns: int,
     ) -> None:
         self._site = site
         self._volumes = volumes
         self._records = records
         self._stills = stills
         self._meet = meet
+        self._limit_s = max_freeze_ns / NS_PER_S
 
     async def capture(self) -> FreezeVerdict:
         """Raises: NotFrozen, if no attempt has succeeded; EncampError."""
@@ -101,7 +106,7 @@ class Moment:
         pause = self._volumes.new_pause(self._records)
         pause.keep_out()
         try:
-            freeze = Freeze(self._site, self._records)
+            freeze = Freeze(self._site, self._records, self._limit_s)
             async with freeze.prepared():
                 await freeze.begin()
                 waits = [] if is_alone else [self._await_others(attempt, freeze)]

@@ -1,5 +1,6 @@
 """What the `backup` key of a project covers, and what it says about the rest."""
 
+import json
 import shlex
 
 import pytest
@@ -126,4 +127,28 @@ def test_false_opts_out_of_the_default_but_not_of_a_volume_file(tmp_path, settin
     )
     top = f"name: p\nvolumes: {{data: }}\nx-encamp: {{{setting}}}"
     result = read(tmp_path, one("volumes: ['data:/data']", top), lambda *_: facts)
-    assert [volume.spec.backup for volume in needed(result.job, result.plan)] == [expected]
+    volumes = needed(result.job, result.plan, is_pinned_later=True)
+    assert [volume.spec.backup for volume in volumes] == [expected]
+
+
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [
+        ({}, None),
+        ({"max_freeze": "30s"}, 30 * 10**9),
+        ({"max_freeze": "0s"}, "from 1s to 60s"),
+        ({"max_freeze": "2m"}, "from 1s to 60s"),
+        ({"max_freeze": "long"}, "duration"),
+        ({"max_freeze": "30s", "stop_tasks": True}, "nothing is frozen"),
+    ],
+)
+def test_both_kinds_of_file_bound_a_freeze_alike(tmp_path, keys, expected):
+    block = {"target": "nas"} | keys
+    project = read(tmp_path, one("", f"x-encamp: {{backup: {json.dumps(block)}}}"), lambda *_: ClusterFacts())
+    file = json.dumps({"name": "v", "backup": block}).encode()
+    volume, diagnostics = read_volume(file, "v.json", new_id=NODE_ID, register=False)
+    if isinstance(expected, str):
+        assert expected in render(project.diagnostics) and expected in render(diagnostics)
+        assert project.job is None and volume is None
+    else:
+        assert project.plan.backup.max_freeze_ns == volume.backup.max_freeze_ns == expected

@@ -1,6 +1,7 @@
 """What the servers do for a backup that freezes, and beside a migration, with nodes that the test plays."""
 
 import asyncio
+import uuid
 
 import pytest
 from msgspec.structs import replace
@@ -11,7 +12,7 @@ from daemon.model.errors import Conflict, Unavailable
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.storage.snapshots import Snapshot
 from daemon.model.storage.volume import Step
-from tests.unit.server.test_spread_projects import BACKUP, DB, STOPPING_BACKUP, cluster, empty
+from tests.unit.server.test_spread_projects import BACKUP, DB, STOPPING_BACKUP, cluster, empty, web
 
 __all__ = ["cluster", "empty"]
 
@@ -35,8 +36,8 @@ async def meet(cluster, name, meeting, run_id="first", **fields):
     return await cluster.as_node(record.node_id, api.NODE_MEET_FOR_FREEZE, **vote, **fields)
 
 
-async def change_policy(cluster, **fields):
-    stored = volume(cluster)
+async def change_policy(cluster, name="shop-data", **fields):
+    stored = volume(cluster, name)
     await cluster.call(
         api.VOLUME_PUT, volume=replace(stored, host_path="", backup=replace(stored.backup, **fields))
     )
@@ -88,6 +89,29 @@ async def test_a_backup_that_cannot_freeze_stops_only_a_project_that_had_a_stop(
     operation = volume(cluster).operation
     assert (Step.PAUSED_BACKUP in operation.steps) == had_stop
     assert ("`stop_tasks`" in operation.error) != had_stop
+
+
+@pytest.mark.parametrize(
+    ("of_data", "of_media", "expected_s"), [(None, None, 10), (None, 30, 30), (2, None, 2), (20, 30, 20)]
+)
+async def test_the_shortest_bound_that_is_set_holds_for_all_volumes(cluster, of_data, of_media, expected_s):
+    await cluster.deploy(DB, MEDIA, top="spread: true" + BACKUP)
+    for name, bound_s in (("shop-data", of_data), ("shop-media", of_media)):
+        await change_policy(cluster, name, max_freeze_ns=bound_s and bound_s * 10**9)
+    await cluster.call(api.VOLUME_BACKUP, id="shop-data")
+    assert [each.operation.max_freeze_ns for each in cluster.state.volumes.all()] == [expected_s * 10**9] * 2
+
+
+@pytest.mark.parametrize(
+    ("replicas", "key", "is_backed_up"), [(1, "", True), (1, ", backup: false", False), (2, "", False)]
+)
+async def test_the_anonymous_volume_of_a_single_instance_gets_the_default_backup(
+    cluster, replicas, key, is_backed_up
+):
+    await cluster.deploy(web("keeping", replicas), top="spread: true" + key)
+    alloc, *_ = cluster.kit.live("shop")
+    await cluster.as_node(alloc.node_id, api.NODE_ADD_VOLUME, alloc_id=alloc.id, directory=str(uuid.uuid4()))
+    assert (volume(cluster, "shop.web.anonymous").backup is not None) == is_backed_up
 
 
 async def test_a_node_that_knows_no_freeze_takes_no_copy_that_looks_consistent(empty):

@@ -20,6 +20,7 @@ from daemon.model.networking.private_network import NetworkSettings
 from daemon.model.node import BEHIND_NAT, BROKEN_PEERS, PRIVATE_NETWORK_PROBLEM, DriverInfo, NodeNetwork
 from daemon.model.releases.pins import ImagePin
 from daemon.model.storage.backup import RESTIC_ATTRIBUTE, BackupTarget
+from daemon.model.storage.backup_policy import backup_after
 from daemon.model.storage.volume import (
     USUAL_CAPABILITIES,
     DynamicVolume,
@@ -92,6 +93,7 @@ class Cluster:
             nodes = {known.name: known.node_id for known in self.state.volumes.all()}
             if volume.key.name not in nodes:
                 spec = replace(volume.spec, node_id=next(filter(None, map(nodes.get, volume.beside)), ""))
+                spec = replace(spec, backup=backup_after(None, spec.backup))
                 await self.call(
                     api.VOLUME_PUT, volume=spec, is_new=True, is_private=bool(volume.private_groups)
                 )

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict
+from daemon.model.storage.backup_policy import DEFAULT_FREEZE_NS
 from daemon.model.storage.volume import READY, DynamicVolume, VolumeOperation
 from daemon.server.controllers.volumes.migrations import jobs_of
 from daemon.server.controllers.volumes.moves import backed_up_together
@@ -13,7 +14,7 @@ from daemon.server.controllers.volumes.rules import STEPS_WITH_STOP
 from daemon.state.state import State
 
 ADVICE = "To stop the tasks for each backup instead, set `stop_tasks` in its `backup`"
-_LEVEL = VolumeOperation.newer["freezes"]
+_LEVEL = VolumeOperation.newer["max_freeze_ns"]
 
 
 def _can_freeze(state: State, volume: DynamicVolume) -> bool:
@@ -60,7 +61,8 @@ def with_method(state: State, volumes: Sequence[DynamicVolume], backup: VolumeOp
     if backup.steps == STEPS_WITH_STOP or not any(policy.freezes for policy in policies):
         return backup
     if all(_can_freeze(state, volume) for volume in volumes):
-        return replace(backup, freezes=True)
+        bounds = (policy.max_freeze_ns for policy in policies if policy.max_freeze_ns is not None)
+        return replace(backup, max_freeze_ns=min(bounds, default=DEFAULT_FREEZE_NS))
     why = "no task can be frozen until its node and all servers are upgraded"
     if may_stop(volumes):
         return replace(backup, steps=STEPS_WITH_STOP)
@@ -74,7 +76,7 @@ def with_stop(record: DynamicVolume, why: str, now_ns: int) -> DynamicVolume:
     """A record of a backup that could not freeze, at the first step of one with a stop."""
     return record.operating(
         steps=STEPS_WITH_STOP,
-        freezes=False,
+        max_freeze_ns=0,
         is_step_done=False,
         warning=f"the tasks were stopped, because they could not be frozen: {why}",
         modify_time_ns=now_ns,

@@ -13,6 +13,7 @@ from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.node import Node
 from daemon.model.runs.job_kinds import is_parent
+from daemon.model.storage.local_data import has_one_anonymous_volume
 from daemon.model.storage.seeds import DATA
 from daemon.model.storage.volume import (
     MKDIR,
@@ -32,6 +33,7 @@ from daemon.server.controllers.volumes.found import accepted_with, record_for
 from daemon.server.controllers.volumes.left_copies import switch_to_copies
 from daemon.server.controllers.volumes.moves import backed_up_together, require_idle
 from daemon.server.controllers.volumes.placement import find_volume, out_of_reach
+from daemon.server.controllers.volumes.policies import with_default_policy
 from daemon.server.controllers.volumes.repositories import (
     choose_snapshot,
     repositories_of,
@@ -348,6 +350,8 @@ class VolumeDataEndpoints(Endpoints):
             capabilities=USUAL_CAPABILITIES,
             revision=1,
         )
+        if has_one_anonymous_volume(job, group):
+            volume = with_default_policy(state, volume, context.clock.wall_ns())
         is_new = state.volumes.get(*volume.key) is None
         if is_new and all(other.storage_id != request.directory for other in state.volumes.all()):
             await context.propose(VolumesPut(time_ns=context.clock.now_ns(), volumes=(volume,)))
