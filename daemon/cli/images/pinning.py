@@ -212,6 +212,19 @@ class Pinner:
             except AWAY as error:
                 self._warn(f"the image {pin.image} was not pulled ahead of the update: {error.message}")
 
+    def fetch_new_name(self, known: TaskImage) -> None:
+        """Like `fetch`, for a task that gets no pin, and whose image has a new name. Raises: InvalidInput."""
+        if known.pin is not None or known.is_unpinned:
+            return
+        for host in known.hosts[: known.running_hosts]:
+            try:
+                self._look_up(known, host, self._policy(known))
+            except NoImage as error:
+                raise self.refusal(known, error) from None
+            except AWAY as error:
+                name = self._task(known).pinnable_image
+                self._warn(f"the image {name} was not pulled ahead of the update: {error.message}")
+
     def _ask(self, known: TaskImage, node_id: str, wish: ImageWish) -> ImagePin:
         """Raises: NoImage, and the errors of `AWAY`."""
         session, name = self._session, self._task(known).pinnable_image

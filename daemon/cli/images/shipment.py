@@ -143,6 +143,26 @@ class Shipment:
         pinner = Pinner(self._session, job, self._meanwhile, pulls=self._pulls)
         return pinner.pin(ask_hosts(self._session, job).tasks, self._readable_pins())
 
+    def fetch_for_routes(self, job: Job) -> None:
+        """For a job without pins: requests wait while a route's only instance is replaced, but not for a pull too."""
+        alone = {
+            (group.name, task.name)
+            for group in job.task_groups
+            if group.routed and group.count == 1
+            for task in group.tasks
+            if task.pinnable_image and not task.pinnable_image.startswith(UPLOAD_SCHEME)
+        }
+        if not alone:
+            return
+        try:
+            tasks = ask_hosts(self._session, job).tasks
+        except PermissionDenied:
+            return  # the submission says what the token lacks
+        pinner = Pinner(self._session, job, self._meanwhile)
+        for known in tasks:
+            if (known.group, known.task) in alone:
+                pinner.fetch_new_name(known)
+
     def _readable_pins(self) -> dict[str, ImagePin]:
         """A node of 0.6 would lose the containers of a group with a field that it does not know."""
         has_bases = any(pin.bases for pin in self._built.values())

@@ -118,6 +118,8 @@ class Release:
     def _pin(self) -> None:
         if self._options.pins:
             self._job = self._shipment.pin(self._job, is_required=not self._options.is_deploy)
+        elif any(group.routed for group in self._job.task_groups):
+            self._shipment.fetch_for_routes(self._job)
 
     def _provide(self) -> None:
         """The volumes and variables of a job file are its author's business."""

@@ -1,16 +1,19 @@
 """Which image a submission pins, with made-up nodes and a made-up registry."""
 
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
-from daemon.api.pins import ImageHost, ImageProgress, TaskImage
+from daemon.api.pins import ImageHost, ImageHostsResponse, ImageProgress, TaskImage
 from daemon.cli.images.pinning import Pinner
+from daemon.cli.images.shipment import Shipment
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.networking.route import Route
+from daemon.model.networking.service import Service
 from daemon.model.releases.pins import ImagePin
 
 RUN, PULL = {}, {"pulls": True}
@@ -114,3 +117,33 @@ def test_a_missing_image_stops_a_submission():
             cluster.submit(RUN, running_hosts=running_hosts)
     with pytest.raises(InvalidInput, match="not connected"):
         Cluster({}).submit(PULL, pin=replace(pin("old"), node_id="a"), running_hosts=1)
+
+
+@pytest.mark.parametrize(
+    ("count", "routes", "known", "is_fetched"),
+    [
+        (1, 1, {"running_hosts": 1}, True),
+        (1, 1, {"running_hosts": 1, "is_unpinned": True}, False),
+        (1, 1, {}, False),
+        (2, 1, {"running_hosts": 1}, False),
+        (1, 0, {"running_hosts": 1}, False),
+    ],
+)
+def test_a_routes_only_instance_has_its_new_image_first_also_without_a_pin(count, routes, known, is_fetched):
+    task = Task(name="web", driver="docker", config={"image": "web:2"})
+    service = Service(name="web", routes=(Route(host="shop.example.com"),) * routes)
+    job = Job(
+        id="shop", task_groups=(TaskGroup(name="web", count=count, tasks=(task,), services=(service,)),)
+    )
+    image = TaskImage(
+        group="web", task="web", hosts=(ImageHost(id="a", name="a"), ImageHost(id="b")), **known
+    )
+    cluster = Cluster({"a": None, "b": None})
+    cluster.within = lambda _: cluster
+    cluster.call = lambda *_, **__: ImageHostsResponse(tasks=(image,))
+    shipment = Shipment(cluster, job, ExitStack(), lambda: None, pulls=False)
+    with pytest.raises(InvalidInput, match="was not updated") if is_fetched else nullcontext():
+        shipment.fetch_for_routes(job)
+    cluster.registry = "new"
+    shipment.fetch_for_routes(job)
+    assert cluster.tags == {"a": "new" if is_fetched else None, "b": None}
