@@ -14,6 +14,7 @@ from tests.sim.bugs import switched_on
 from tests.sim.checkers import Checkers
 from tests.sim.faults import Chaos, Faults
 from tests.sim.fence import fence
+from tests.sim.freezes import freezes_in_memory
 from tests.sim.loop import Stuck
 from tests.sim.multiregion import unfinished
 from tests.sim.nodes import SimNode
@@ -71,6 +72,7 @@ def running(world, bug=""):
         world.checkers.watching(),
         switched_on(bug),
         volumes_in_memory(world.volume_data),
+        freezes_in_memory(world),
         templates_in_memory(),
         simulating(world),
     ):

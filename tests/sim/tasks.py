@@ -41,6 +41,8 @@ class SimTask:
         self.handle = TaskHandle(driver="mock_driver", task_id=config.id)
         self.is_prestart = config.task == "prestart"
         self.hangs = False
+        #: it writes nothing, and its requests wait.
+        self.is_frozen = False
         self.started_s = self._now_s
         self.signalled_s = None
         self.ended_s = None
@@ -209,6 +211,11 @@ class SimDriver(Driver):
             task.waiters.append(tell)
             await ended
         return task.result
+
+    async def cgroups_to_freeze(self, task_id):
+        await self._ask(0.02)
+        self._known(task_id)
+        return [task_id]
 
     async def stats(self, task_id):
         await self._ask(0.02)

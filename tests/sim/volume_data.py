@@ -112,7 +112,7 @@ class MemoryRestic:
         await self._data.take_time()
         return "upload"
 
-    async def back_up(self, folder, parent, tags, progress, stall_s):
+    async def back_up(self, folder, parent, tags, progress, stall_s=None):
         """Each volume is read at another moment."""
         await self._data.take_time()
         stored = self._data.snapshots[self._volume]

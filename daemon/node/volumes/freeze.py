@@ -107,11 +107,9 @@ class Freeze:
         for user, tasks in self._attempts.items():
             for task in tasks:
                 self._cgroups += await _cgroups_of(user, task)
-        record = self._site.config.state_path / _RECORDS / os.urandom(8).hex()
         async with AsyncExitStack() as stack:
             if self._cgroups:
-                stack.push_async_callback(in_thread, record.unlink, missing_ok=True)
-                await in_thread(_write_record, record, self._cgroups)
+                await stack.enter_async_context(_recorded(self._site.config.state_path, self._cgroups))
             self.until_s = time.monotonic() + self.limit_s
             if self._cgroups:
                 await stack.enter_async_context(_guarded(self._cgroups, self.limit_s))
@@ -159,6 +157,17 @@ class Freeze:
             self.lasted_s = time.monotonic() - self._began_s
         for user in frozen:
             user.note_thaw()
+
+
+@asynccontextmanager
+async def _recorded(state_path: Path, cgroups: Sequence[str]) -> AsyncIterator[None]:
+    """Raises: OSError."""
+    record = state_path / _RECORDS / os.urandom(8).hex()
+    try:
+        await in_thread(_write_record, record, cgroups)
+        yield
+    finally:
+        await in_thread(record.unlink, missing_ok=True)
 
 
 @asynccontextmanager

@@ -7,7 +7,7 @@ from tests.sim.guarantees.observer import SETTLE_S
 
 
 class WriteChecker:
-    """At each sample, each instance appends one row to all of its volumes."""
+    """At each sample, each instance that is not frozen appends one row to all of its volumes."""
 
     def __init__(self, observer):
         self._observer = observer
@@ -43,6 +43,8 @@ class WriteChecker:
         writers = {}
         for job_id in self._observer.services:
             for task in self._observer.running(job_id):
+                if task.is_frozen:
+                    continue
                 row = next(self._row_numbers)
                 for volume, directory in task.volumes.items():
                     if directory in self._superseded:

@@ -68,6 +68,7 @@ class Application:
     deadline_s: int = HEALTHY_DEADLINE_S
     shutdown_delay_s: int = 0
     backup_cron: str = ""
+    is_frozen_for_backups: bool = False
 
     @property
     def host(self):

@@ -62,19 +62,21 @@ class Operator:
     async def install(self, app):
         for index in range(app.count):
             for name in app.volumes(index):
-                await self._create_volume(name, self.cluster.nodes[index], app.backup_cron)
+                await self._create_volume(
+                    name, self.cluster.nodes[index], app.backup_cron, freezes=app.is_frozen_for_backups
+                )
         if app.has_variable:
             await self.put_variable(app)
         await self.run_job(service_job(app))
 
-    async def _create_volume(self, name, node, cron):
+    async def _create_volume(self, name, node, cron, *, freezes=False):
         volume = DynamicVolume(
             id=str(uuid.uuid4()),
             name=name,
             node_id=node.identity.node_id,
             plugin_id="mkdir",
             capabilities=USUAL_CAPABILITIES,
-            backup=BackupPolicy(target="target", stop_tasks=True, cron=cron),
+            backup=BackupPolicy(target="target", stop_tasks=not freezes, cron=cron),
         )
         await self.call(api.VOLUME_PUT, api.VolumePutRequest(volume=volume, is_new=True))
 
