@@ -1,8 +1,12 @@
 """`encamp cluster patch` from a laptop. Its command asks this computer for the reboot, as it would ask ssh."""
 
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from itertools import count
+from urllib.parse import urljoin
 
-from tests.chaos.clients import SLOW_REQUEST_S
+from tests.chaos.clients import LEDGER, SLOW_REQUEST_S, Repeated
 from tests.chaos.cluster import Cluster
 from tests.chaos.laptop import USER, Laptop, invite
 from tests.chaos.programs import Failure, pause
@@ -18,7 +22,7 @@ def cluster_patch(cluster: Cluster) -> None:
         laptop.shell(invite(cluster, "-management"))
         laptop.write("asked", "")
         try:
-            with ThreadPoolExecutor(1) as pool:
+            with _visiting_front(cluster), ThreadPoolExecutor(1) as pool:
                 output = pool.submit(laptop.shell, f"{_PATCH}; test $? = 130 && {_PATCH}", timeout_s=_LIMIT_S)
                 rebooted: list[str] = []
                 while not output.done():
@@ -37,6 +41,27 @@ def cluster_patch(cluster: Cluster) -> None:
         raise Failure(f"these machines were rebooted: {rebooted}")
     with cluster.operation("rebalance", interrupts=("worker",)):
         cluster.insist("operator rebalance -repair -even -yes")
+
+
+@contextmanager
+def _visiting_front(cluster: Cluster) -> Iterator[None]:
+    """The ledger's replicas have no data, so they must serve a page also while its store is away. Raises: Failure."""
+    turns = count()
+    failures: list[Failure] = []
+
+    def visit() -> None:
+        machines = list(cluster.clients.ingresses)
+        try:
+            cluster.clients.fetch(urljoin(LEDGER, "page"), machines[next(turns) % len(machines)])
+        except Failure as failure:
+            cluster.timeline.remark(f"the ledger's page: {failure}")
+            failures.append(failure)
+
+    with Repeated(visit, 0.25):
+        yield
+    print(f"{next(turns)} requests for the ledger's page, of which {len(failures)} have failed")
+    if failures:
+        raise Failure(f"a spread service without data has failed a request: {failures[0]}")
 
 
 def _reboot(cluster: Cluster, name: str) -> None:
