@@ -24,7 +24,7 @@ _SHUTDOWN, _NO_LOG_FLUSH = 0x8004587D, 2
 class Disk:
     """A disk that is mounted at `place`. Made by `disk`, which also removes it."""
 
-    def __init__(self, place: Path, size_mb: int) -> None:
+    def __init__(self, place: Path, size_mb: int, file_system: str = "ext4") -> None:
         self.place = place
         self._image = place.with_name(f"{place.name}.disk")
         self._filler = place / "filler"
@@ -32,7 +32,8 @@ class Disk:
         place.mkdir(mode=0o700, parents=True)
         with self._image.open("wb") as image:
             image.truncate(size_mb << 20)
-        subprocess.run(["mkfs.ext4", "-q", "-m", "0", str(self._image)], check=True)
+        without_reserve = ["-m", "0"] if file_system == "ext4" else []
+        subprocess.run([f"mkfs.{file_system}", "-q", *without_reserve, str(self._image)], check=True)
 
     def mount(self) -> None:
         """Put it in its place."""
@@ -93,9 +94,9 @@ class Disk:
 
 
 @contextmanager
-def disk(place: Path, size_mb: int) -> Iterator[Disk]:
+def disk(place: Path, size_mb: int, file_system: str = "ext4") -> Iterator[Disk]:
     """A disk of its own for a directory, for a while."""
-    made = Disk(place, size_mb)
+    made = Disk(place, size_mb, file_system)
     try:
         made.mount()
         yield made
