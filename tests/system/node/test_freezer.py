@@ -49,7 +49,7 @@ def test_a_container_stands_still_until_its_guard_loses_the_agent(tmp_path, vers
             guard.stdout.readline()
             wait_for("the freeze", lambda: freezer.freeze(cgroup))
             frozen_bytes = written.stat().st_size
-            time.sleep(0.3)
+            time.sleep(0.3)  # sleep: nothing must happen
             assert freezer.is_held(cgroup) and written.stat().st_size == frozen_bytes
         wait_for("the next write", lambda: written.stat().st_size > frozen_bytes)
         assert not freezer.is_held(cgroup)
