@@ -12,6 +12,7 @@ NOT_CHECKERS = {
     "bugs.py",
     "compose/project.py",
     "disks.py",
+    "freezes.py",
     "nodes.py",
     "rpc.py",
     "servers.py",
