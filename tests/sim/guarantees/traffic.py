@@ -152,6 +152,8 @@ class TrafficChecker:
             is_established = task.responds_from_s < observer.last_calm_s - NOTICE_S
             has_no_future = observer.records.is_lost_for_good(task) or self._has_lost_its_quota(task)
             is_leaving = observer.records.is_dismissed(task) or has_no_future
-            if is_established and not is_leaving and not self._is_half_stopped(task):
+            # requests may rather wait for a rollback
+            has_only_errors = task.config.env.get("FRONT_PAGE") == "500"
+            if is_established and not (is_leaving or has_only_errors) and not self._is_half_stopped(task):
                 known.append(task)
         return known
