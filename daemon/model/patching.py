@@ -22,6 +22,7 @@ class Turn(Wire, frozen=True, kw_only=True):
     machine_id: str
     #: before the command.
     boot_id: str = ""
+    has_node: bool = False
     took_work: bool = False
     stage: Stage = Stage.DRAINING
     exit_code: int = 0

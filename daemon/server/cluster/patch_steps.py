@@ -67,6 +67,9 @@ def advance(run: Patching, sight: Sight, exit_code: int | None) -> Decision:
     machine = next((each for each in machines if turn is not None and each.id == turn.machine_id), None)
     if turn is None or machine is None:
         return _next_turn(run, machines[0], sight) if machines else (None, PatchStep(action=PatchAction.DONE))
+    if turn.has_node and not machine.node_id:
+        # a server and its node count as one machine only while both are up, or both down
+        machine = machine._replace(is_up=False)
     if turn.stage is Stage.RUNNING and (exit_code is not None or _has_gone_down(run, turn, machine)):
         turn = replace(turn, stage=Stage.REBOOTING, exit_code=exit_code or 0, since_ns=sight.now_ns)
     if turn.stage in (Stage.DRAINING, Stage.RUNNING):
@@ -102,7 +105,12 @@ def _trouble(run: Patching, sight: Sight) -> str:
 def _next_turn(run: Patching, machine: Standing, sight: Sight) -> Decision:
     if trouble := _trouble(run, sight) if machine.is_up else "the machine, which is down":
         return replace(run, turn=None), PatchStep(action=PatchAction.WAIT, name=machine.name, text=trouble)
-    turn = Turn(machine_id=machine.id, boot_id=machine.boot_id, took_work=machine.takes_work)
+    turn = Turn(
+        machine_id=machine.id,
+        boot_id=machine.boot_id,
+        has_node=bool(machine.node_id),
+        took_work=machine.takes_work,
+    )
     return replace(run, turn=turn), step_for(turn, machine, PatchAction.DRAIN)
 
 

@@ -1,6 +1,7 @@
 """No machine of `cluster patch` goes while the cluster cannot spare it."""
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
 from daemon.model.patching import Patching, Stage, Turn
@@ -43,6 +44,16 @@ def test_a_turn_ends_only_after_ten_calm_seconds(trouble):
     returning = run(Turn(machine_id="2", stage=Stage.RETURNING))
     sights = [(1, CALM), (9, trouble), (12, CALM), (21, CALM), (22, CALM), (23, trouble), (24, CALM)]
     assert actions(returning, sights) == [*["wait b"] * 4, "machine done b", "wait a", "drain a"]
+
+
+def test_a_server_that_is_back_before_its_node_has_not_returned():
+    draining, _ = advance(run(), CALM._replace(machines=[MACHINES[1]._replace(takes_work=True)]), None)
+    returning = run(replace(draining.turn, stage=Stage.RETURNING))
+    without_node = CALM._replace(machines=[Standing("2", "b", boot_id="new")])
+    assert actions(returning, [(1, without_node), (30, without_node), (31, CALM)]) == [
+        *["wait b"] * 2,
+        "release b",
+    ]
 
 
 def test_a_machine_must_be_known_by_its_name_and_its_boot():
