@@ -24,12 +24,14 @@ from daemon.model.networking.ingress import Frontend, Upstream
 from daemon.model.networking.maintenance import JobPages
 from plugins.private import private_directory
 
-#: requests are held during so many seconds of an absence, and so many at once: of one route, and of all.
-HOLD_S, HELD_MAX, _HELD_IN_ALL_MAX = 60.0, 1000, 5000
+#: requests are held during so many seconds of an absence, and so many at once: of one route, and of all. By default,
+#: a release that never responds has failed and is rolled back in that time.
+HOLD_S, HELD_MAX, _HELD_IN_ALL_MAX = 120.0, 1000, 5000
 #: Caddy passes on the client's headers, of which it accepts 1 MiB.
 HEAD_BYTES_MAX = 2 << 20
-#: between two held requests, so that they do not overflow the queue of an instance that has just started.
-_RELEASE_S = 0.002
+#: held requests must not overflow the queue of an instance that has just started, which may have five places. So they
+#: go on one by one, this far apart, unless all of them would then take longer than the second.
+_RELEASE_GAP_S, _RELEASE_ALL_S = 0.025, 3.0
 _EXCHANGE_S = 10.0
 _REQUEST = re.compile(rb"GET /(?P<secret>\w+)/(?P<pool>\w+)")
 _CLIENT = re.compile(rb"\r\n%b: ([!-~]+)\r\n" % CLIENT_HEADER.encode())
@@ -64,6 +66,8 @@ class Gate:
         #: by pool: until when its requests are held.
         self._held_until_s: dict[str, float] = {}
         self._held: Counter[str] = Counter()
+        #: since there were none.
+        self._most_held = 0
         self._changed = Signal()
         self._releasing = asyncio.Lock()
 
@@ -134,10 +138,11 @@ class Gate:
         if self._left_s(pool) <= 0 or self._held[pool] >= HELD_MAX or self._held.total() >= _HELD_IN_ALL_MAX:
             return
         self._held[pool] += 1
+        self._most_held = max(self._most_held if self._held.total() > 1 else 0, self._held.total())
         try:
             while (left_s := self._left_s(pool)) > 0:
                 await self._changed.wait_past(self._changed.value, left_s)
             async with self._releasing:
-                await asyncio.sleep(_RELEASE_S)
+                await asyncio.sleep(min(_RELEASE_GAP_S, _RELEASE_ALL_S / self._most_held))
         finally:
             self._held -= Counter([pool])

@@ -26,7 +26,7 @@ _RELEASES, _BACKUP_AFTER = 10, (3, 6, 9)
 _LONG_JOB_S = 300
 _WAIT_MAX_S = 15
 #: longer than the ingress holds a request.
-_REQUEST_S = 70
+_REQUEST_S = 130
 
 
 class Visitors(Meanwhile):

@@ -427,8 +427,13 @@ async def test_a_release_whose_front_page_fails_never_replaces_the_one_that_work
 @thorough
 @story(ONE)
 async def test_the_front_page_of_an_instance_that_has_stopped_first_is_remembered(user):
+    visited = set()
+    user.observer.on_sample.append(
+        lambda: visited.update(task.config.env.get("IMAGE") for task in user.reached())
+    )
     await release_twice(user, {}, {"FRONT_PAGE": 500}, update={"prefer_start_first": False})
     assert len(await failures(user)) == 1 and running_images(user) == ["old"]
+    assert "old" in visited and "new" not in visited
 
 
 @thorough

@@ -45,6 +45,19 @@ async def test_requests_are_held_only_for_an_expected_instance_and_within_bounds
     assert await status(gate) == 503
 
 
+@pytest.mark.parametrize(("held", "least_s", "most_s"), [(1, 0, 0.1), (100, 2, 3.1), (1000, 2, 3.1)])
+async def test_held_requests_go_on_in_turn(tmp_path, monkeypatch, held, least_s, most_s):
+    gate, pauses = Gate(tmp_path), []
+    gate.follow(Table(awaited=("p",)), [SHOP], {})
+    requests = asyncio.gather(*(status(gate) for _ in range(held)))
+    for _ in range(20):
+        await asyncio.sleep(0)
+    sleep = asyncio.sleep
+    monkeypatch.setattr(asyncio, "sleep", lambda delay_s: pauses.append(delay_s) or sleep(0))
+    gate.follow(Table(), [SHOP], {"p": [INSTANCE]})
+    assert await requests == [204] * held and least_s < sum(pauses) < most_s
+
+
 @pytest.mark.parametrize(
     ("client", "expected"),
     [

@@ -26,7 +26,15 @@ def with_absences(state: State, job: Job, backends: Sequence[Backend], now_ns: i
         if _is_planned(_current_stop(alloc, outlasts_failure=alloc.task_group in reverted), now_ns)
     }
     wanted = {name for name in returning if job.running_group(name) is not None}
-    return [backend._replace(is_awaited=backend.claim.group in wanted) for backend in backends]
+    marked = (backend._replace(is_awaited=backend.claim.group in wanted) for backend in backends)
+    return [_without_untried(each) if each.claim.group in wanted & reverted else each for each in marked]
+
+
+def _without_untried(backend: Backend) -> Backend:
+    """Requests rather wait, if need be for the rollback, than be the first to find that a release gives errors."""
+    return backend._replace(
+        fallbacks=tuple(each for each in backend.fallbacks if each not in backend.untried)
+    )
 
 
 def _is_planned(stop: StopRecord | None, now_ns: int) -> bool:

@@ -46,6 +46,8 @@ class Backend(NamedTuple):
     service: Service | None = None
     #: an instance is away on purpose, so requests wait if there is no other.
     is_awaited: bool = False
+    #: the fallbacks that have yet to give their first response.
+    untried: frozenset[Upstream] = frozenset()
 
     @property
     def is_served(self) -> bool:
@@ -126,6 +128,7 @@ class _Instances:
         #: by route, and then by transport and `strip_path`, which are the same for all instances of a backend.
         self._upstreams: defaultdict[str, dict[tuple[Transport, bool], list[Upstream]]] = defaultdict(dict)
         self._fallbacks: set[Upstream] = set()
+        self._untried: set[Upstream] = set()
         self._suspects: defaultdict[tuple[str, Transport, bool], list[Upstream]] = defaultdict(list)
         for alloc in state.allocs_by_job(*job.key, brief=True):
             # an allocation that has ended on its node still counts while its services are registered
@@ -156,6 +159,8 @@ class _Instances:
             is_usable = is_node_reachable and registrations[0].is_usable
             if is_usable and not alloc.is_canary and _is_last_resort(condition_of(state, alloc, group)):
                 self._fallbacks.add(upstream)
+                if alloc.awaits_probe and group.needs_first_response:
+                    self._untried.add(upstream)
             for route in service.routes:
                 kind = (transport_of(job, group, route), route.strip_path)
                 usable = self._upstreams[route.id].setdefault(kind, [])
@@ -184,6 +189,7 @@ class _Instances:
             backend = Backend(
                 claim, transport, upstreams, fallbacks=fallbacks, suspects=suspects, service=service
             )
+            backend = backend._replace(untried=frozenset(self._untried.intersection(fallbacks)))
             choices.append(backend.with_route(replace(route, strip_path=strip_path)))
         chosen = max(choices, key=_preference)
         as_declared = choices[0]
