@@ -294,5 +294,6 @@ def _require_room(fd: int, more_bytes: int) -> None:
     if more_bytes > 0 and more_bytes + spare > disk.f_bavail * disk.f_frsize:
         raise OSError(
             errno.ENOSPC,
-            f"the agent's data disk has no room for a copy of a changing file of {size(more_bytes)}",
+            f"free some space on the agent's data disk, which has {size(disk.f_bavail * disk.f_frsize)} left, "
+            f"and needs {size(more_bytes + spare)} for the copy of a file",
         )
