@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from daemon.dependencies.conditions import Unmet, unmet
 from daemon.dependencies.migrations import awaited_migration
+from daemon.dependencies.restores import awaited_restore
 from daemon.dependencies.reverts import was_done_before
 from daemon.health.migrations import Migration, running_migrations
 from daemon.jobspec.rules.dependencies import Vertex, targets
@@ -73,6 +74,8 @@ class Gates:
         """The worst of a group's unmet dependencies, with the earliest of their deadlines."""
         allocs = [alloc for alloc in self._allocs_of(job, group) if alloc.job_version == job.version]
         since_ns = max((job.submit_time_ns, *(alloc.create_time_ns for alloc in allocs)))
+        if job.dependencies(group) and (volume := awaited_restore(self._state, job, group)) is not None:
+            return Gate((f'the volume "{volume.name}" is being restored',))
         if was_done_before(self._state, job, group):
             return None
         gates = [

@@ -7,7 +7,7 @@ changes on its own. An allocation refers to (job id, version) and never contains
 
 from collections.abc import Sequence
 from operator import itemgetter
-from typing import Any, Protocol
+from typing import Any, ClassVar, Protocol
 lazy from array import array
 
 from daemon.model.base import Wire
@@ -23,6 +23,8 @@ lazy from daemon.model.older.texts import stop_reason_of
 class DesiredTransition(Wire, frozen=True, kw_only=True):
     """What the servers ask the scheduler to do with this allocation."""
 
+    newer: ClassVar[dict[str, int]] = {"stops_now": 7}
+
     migrate: bool = False
     reschedule: bool = False
     force_reschedule: bool = False
@@ -34,6 +36,8 @@ class DesiredTransition(Wire, frozen=True, kw_only=True):
     to_node: str = ""
     #: that of `job restart`, whose request may wait for room, and must then still fit the budget. 0: it is an order.
     batch_size: int = 0
+    #: it stops although no replacement can be placed yet: its machine shuts down, or a restore waits for it.
+    stops_now: bool = False
 
     @property
     def is_cut_off(self) -> bool:
@@ -44,6 +48,9 @@ class DesiredTransition(Wire, frozen=True, kw_only=True):
     def is_order(self) -> bool:
         """True after `alloc stop`, which does not ask the disruption budget."""
         return self.by_user and not self.batch_size
+
+
+STOP_NOW = DesiredTransition(migrate=True, stops_now=True)
 
 
 class AllocHealth(Wire, frozen=True, kw_only=True):

@@ -235,8 +235,8 @@ class Allocations:
         """No run of their colocated jobs starts until they are back from this pause."""
         self._run_holds.begin(key, runners)
 
-    def paused_with(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
-        return ordering.paused_with(runners, self.colocated_with(runners))
+    def paused_with(self, runners: Sequence[AllocRunner], *, is_move: bool) -> list[AllocRunner]:
+        return ordering.paused_with(runners, self.colocated_with(runners), is_move=is_move)
 
     def resume_paused(self, runners: Sequence[AllocRunner], key: str) -> None:
         """End a pause. Each allocation first waits for the paused ones that it depends on."""

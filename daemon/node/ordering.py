@@ -10,6 +10,7 @@ from contextlib import suppress
 
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job, TaskGroup
+from daemon.model.releases.stop_order import is_slow_worker, needs
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.health import well_since_ns
 from daemon.node.runner.specs import may_end_for_good
@@ -17,19 +18,6 @@ from daemon.node.runner.specs import may_end_for_good
 #: a database may need long to recover from a power cut.
 RESUME_MAX_S = 300.0
 _POLL_S = 0.2
-
-
-def needs(job: Job, group: TaskGroup) -> dict[str, str]:
-    """The job's groups that one of them needs, also through others, each with its condition. Pure."""
-    found: dict[str, str] = {}
-    pending = [group]
-    while pending:
-        for each in job.dependencies(pending.pop()):
-            other = job.group(each.group) if each.job in ("", job.id) else None
-            if other is not None and other.name not in found:
-                found[other.name] = each.condition or "healthy"
-                pending.append(other)
-    return {name: condition for name, condition in found.items() if name != group.name}
 
 
 def unneeded(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
@@ -50,12 +38,28 @@ def first_to_pause(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
     return [each for each in unrouted if each.placed.group.stop_limit_ns == longest_ns] or free
 
 
-def paused_with(paused: Sequence[AllocRunner], others: Sequence[AllocRunner]) -> list[AllocRunner]:
-    """The services that depend on the paused ones, and that nothing would restart if they exited without them."""
+def first_at_shutdown(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
+    """Those that nothing needs. The rest of a job goes on until its slow workers have finished."""
+    workers = [each for each in runners if is_slow_worker(each.placed.job, each.placed.group)]
+    busy_jobs = {each.placed.job.key for each in workers}
+    return workers + unneeded([each for each in runners if each.placed.job.key not in busy_jobs])
+
+
+def paused_with(
+    paused: Sequence[AllocRunner], others: Sequence[AllocRunner], *, is_move: bool
+) -> list[AllocRunner]:
+    """Those of their colocated services that must not run on without the paused ones.
+
+    After a move, these never return to this node, and work that needs them could not be finished. Otherwise it
+    concerns only the services that nothing would restart if they exited.
+    """
     gone = {(each.placed.job.key, each.placed.group.name) for each in paused}
 
     def is_at_risk(job: Job, group: TaskGroup) -> bool:
-        return may_end_for_good(job, group) and any((job.key, name) in gone for name in needs(job, group))
+        is_dependent = any((job.key, name) in gone for name in needs(job, group))
+        if is_move:
+            return is_dependent or is_slow_worker(job, group)
+        return is_dependent and may_end_for_good(job, group)
 
     return [each for each in others if is_at_risk(each.placed.job, each.placed.group)]
 

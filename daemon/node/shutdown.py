@@ -28,7 +28,7 @@ def _stage(runner: AllocRunner) -> int:
 
 def _next_to_stop(running: list[AllocRunner]) -> list[AllocRunner]:
     stage = min(map(_stage, running), default=0)
-    return ordering.unneeded([runner for runner in running if _stage(runner) == stage])
+    return ordering.first_at_shutdown([runner for runner in running if _stage(runner) == stage])
 
 
 async def _stop(runner: AllocRunner) -> None:

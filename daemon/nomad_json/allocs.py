@@ -142,7 +142,7 @@ shape(AllocatedResources, hidden=("usage",))
 shape(AllocatedTask, constants={"Networks": None}, finish=_task)
 shape(AllocatedShared, hidden=("csi_volumes",), finish=_shared)
 shape(AllocHealth, times=("timestamp_ns",))
-shape(DesiredTransition, hidden=("by_user", "to_node", "batch_size"),
+shape(DesiredTransition, hidden=("by_user", "to_node", "batch_size", "stops_now"),
       null_if_unset=DesiredTransition.__struct_fields__,
       finish=_transition)
 shape(NetworkStatus, constants={"DNS": None})

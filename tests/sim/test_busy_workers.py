@@ -2,13 +2,17 @@
 
 import asyncio
 from math import inf
+from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.node import LEAVE_MARK
+from daemon.model.policies import SECOND
+from daemon.model.storage.backup_policy import BackupPolicy
 from tests.sim.compose.developer import USUAL_S, Developer
-from tests.sim.compose.project import NAME, Program, Project, release_of
+from tests.sim.compose.project import NAME, Program, Project, job_of, release_of
 from tests.sim.guarantees.observer import Observer
 from tests.sim.mixed.scenario import INSTALL_S, add_proxies
 from tests.sim.plan import PLANS
@@ -118,6 +122,78 @@ def test_a_drain_or_a_shutdown_starts_the_next_worker_at_once(meta):
         assert user.longest_gap_s < GAP_MAX_S
 
     tell(story, is_spread=True)
+
+
+@pytest.mark.parametrize(
+    ("spec", "meta", "is_spread"),
+    [
+        ({"deadline_ns": 120 * SECOND}, {LEAVE_MARK: "true"}, False),
+        ({"deadline_ns": -1}, {LEAVE_MARK: "true"}, False),
+        ({"deadline_ns": 120 * SECOND}, {LEAVE_MARK: "true"}, True),
+        ({"move_volumes": True}, {}, False),
+    ],
+    ids=["reboot", "reboot of the only node", "reboot with spread", "move"],
+)
+def test_what_leaves_a_machine_with_a_busy_worker_serves_until_that_has_finished(spec, meta, is_spread):
+    async def story(user):
+        worker = user.occupy_worker()
+        beside = [task for task in user.world.running(NAME) if task.machine is worker.machine]
+        beside.remove(worker)
+        assert beside
+        node_id = user.node_of_task(worker).identity.node_id
+        with user.timeline.during("drain", NAME):
+            await user.call(
+                api.NODE_DRAIN,
+                api.NodeDrainRequest(node_id=node_id, drain_spec=api.DrainSpec(**spec), meta=meta),
+            )
+            await asyncio.sleep(30)
+            assert worker.signalled_s is not None
+            while worker.is_running:
+                assert user.checker.reached() and all(task.responds for task in beside)
+                await asyncio.sleep(5)
+            await asyncio.sleep(USUAL_S)
+        assert worker.ended_s >= worker.works_until_s and not any(task.is_running for task in beside)
+        assert (await user.call(api.NODE_GET, api.IdQuery(id=node_id))).node.drain_strategy is None
+        if not meta:
+            await user.expect_running(0, despite_upheaval=True)
+
+    tell(story, is_spread=is_spread, has_uploads=True)
+
+
+@pytest.mark.parametrize("is_spread", [False, True])
+def test_a_restart_starts_the_next_worker_at_once(is_spread):
+    async def story(user):
+        worker = user.occupy_worker()
+        await user.restart(SimpleNamespace(name=NAME), USUAL_S, group="worker")
+        assert worker.is_running and worker.signalled_s is not None
+        await user.outlast(worker)
+        assert user.longest_gap_s < GAP_MAX_S
+
+    tell(story, is_spread=is_spread)
+
+
+@pytest.mark.parametrize("is_spread", [False, True])
+def test_no_worker_brings_a_job_from_the_old_data_into_the_restored_one(is_spread):
+    async def story(user):
+        [name] = (request.source for request in job_of(user.project).group("db").volumes.values())
+        volume = (await user.call(api.VOLUME_GET, api.IdQuery(id=name))).volume
+        volume = replace(volume, host_path="", backup=BackupPolicy(target="target"))
+        await user.call(api.VOLUME_PUT, api.VolumePutRequest(volume=volume))
+        await user.operate(api.VOLUME_BACKUP, api.VolumeBackupRequest(id=name))
+        worker, [database] = user.occupy_worker(), user.containers("db")
+        worker.works_until_s = user.observer.now_s + 150
+        with user.timeline.during("drain", NAME):
+            # the checker of writes names a volume by its mount
+            snapshots = user.world.volume_data.snapshots
+            snapshots["data[0]"] = snapshots[name]
+            user._writes.restore_ordered("data[0]", force=False)
+            await user.operate(api.VOLUME_RESTORE, api.VolumeRestoreRequest(id=name))
+            await user.expect_running(0, despite_upheaval=True)
+        [successor] = user.containers("worker")
+        assert worker.works_until_s <= worker.ended_s <= database.signalled_s
+        assert database.ended_s <= successor.started_s
+
+    tell(story, is_spread=is_spread)
 
 
 @pytest.mark.parametrize("obstacle", [{"worker_order": "stop-first"}, {"worker_memory_mb": 5000}])

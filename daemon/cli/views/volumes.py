@@ -17,7 +17,7 @@ STEPS = {
     Step.COPY: "copying the data",
     Step.SYNC: "copying the last changes",
     Step.RESTORE: "restoring the snapshot into a new directory",
-    Step.WAIT: "waiting until no migration or batch job runs, and any other replicas are available",
+    Step.WAIT: "waiting until no migration, batch job or worker is in the way, and any other replicas are available",
     Step.STOP: "stopping the tasks that use the volume",
     Step.CHECK: "preparing the backup, once no migration runs",
     Step.BACKUP: "storing a snapshot",

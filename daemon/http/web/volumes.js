@@ -12,7 +12,7 @@ const STEPS = {
   "copy": "copying the data",
   "sync": "copying the last changes",
   "restore": "restoring the snapshot into a new directory",
-  "wait": "waiting until no migration or batch job runs, and any other replicas are available",
+  "wait": "waiting until no migration, batch job or worker is in the way, and any other replicas are available",
   "stop": "stopping the tasks that use the volume",
   "check": "preparing the backup, once no migration runs",
   "backup": "storing a snapshot",

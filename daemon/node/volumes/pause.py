@@ -132,7 +132,7 @@ class Pause:
     def _allocs_to_pause(self, is_move: bool) -> list[User]:
         """The users of the volumes, and the allocations that pause together with them."""
         users = [user for user in self._site.users_of(self._volumes) if not user.placed.job.is_one_off]
-        companions = self._site.order.paused_with(users)
+        companions = self._site.order.paused_with(users, is_move=is_move)
         return users + [user for user in companions if user.can_pause(is_move=is_move)]
 
     @property

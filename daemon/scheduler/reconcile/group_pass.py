@@ -214,7 +214,8 @@ class GroupPass(GroupFacts):
         drained = []
         for alloc in sorted(self.sets.migrate, key=lambda alloc: alloc.index):
             node = self.job.nodes.get(alloc.node_id)
-            must_leave = node is None or not (node.draining or node.ready)
+            is_drain_over = node is None or not (node.draining or node.ready)
+            must_leave = is_drain_over or alloc.desired_transition.stops_now
             is_rescheduled = self.job.batch and alloc.desired_transition.reschedule
             decision.migrated += 1
             if alloc.desired_transition.migrate_disable_placement:

@@ -62,7 +62,7 @@ def _has_taken_over(at: GroupFacts, old: Allocation, new: Allocation) -> bool:
 def _must_stop(at: GroupFacts, old: Allocation) -> bool:
     """It has ended or is lost, a user has stopped it, or the deadline of its drain has passed."""
     node, asked = at.job.nodes.get(old.node_id), old.desired_transition
-    if node is None or old.client_terminal or asked.by_user:
+    if node is None or old.client_terminal or asked.by_user or asked.stops_now:
         return True
     if at.job.on_lost_node(old):
         return not node.held

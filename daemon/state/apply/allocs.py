@@ -180,6 +180,7 @@ def _merged(stored: DesiredTransition, asked: DesiredTransition) -> DesiredTrans
         by_user=stored.by_user or asked.by_user,
         batch_size=asked.batch_size if asked.by_user else stored.batch_size,
         migrate=stored.migrate or asked.migrate,
+        stops_now=stored.stops_now or asked.stops_now,
         reschedule=stored.reschedule or asked.reschedule,
         force_reschedule=stored.force_reschedule or asked.force_reschedule,
         no_shutdown_delay=stored.no_shutdown_delay or asked.no_shutdown_delay,

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from daemon.node.ordering import first_to_pause
+from daemon.node.ordering import first_at_shutdown, first_to_pause
 from tests.support.compose_projects import read
 
 PROJECT = """
@@ -24,3 +24,10 @@ def test_slow_writers_stop_first_and_routed_ones_last(tmp_path):
         running.remove(first)
         order.append(first.placed.group.name)
     assert order == ["worker", "db", "cache", "api"]
+
+
+def test_a_shutdown_leaves_the_rest_of_a_job_running_until_its_worker_has_finished(tmp_path):
+    job = read(tmp_path, PROJECT).job
+    running = [SimpleNamespace(placed=SimpleNamespace(job=job, group=group)) for group in job.task_groups]
+    [worker] = first_at_shutdown(running)
+    assert worker.placed.group.name == "worker"

@@ -19,6 +19,8 @@ from daemon.model.base import Wire, decode, encode
 from daemon.model.enums import ClientStatus, EvalStatus, JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
+from daemon.model.releases.start_order import starts_while_stopping
+from daemon.model.releases.stop_order import is_slow_worker
 from daemon.model.restart import ALL_AT_ONCE, has_restarted, read_batch_size, to_restart
 from daemon.model.runs.job_kinds import is_system
 from daemon.model.scheduling.disruption import Availability, Grant
@@ -180,6 +182,14 @@ class Restart:
             members.append((alloc, Member(alloc_id=alloc.id, grant=grant, was_failing=alloc.id in failing)))
         return members
 
+    def replaces(self, alloc: Allocation) -> bool:
+        """In place, a slow worker's queue would stand until its last job has ended."""
+        group = self.job.group(alloc.task_group)
+        if self.request.reschedule or group is None:
+            return self.request.reschedule
+        is_whole = not self.request.task or len(group.tasks) == 1
+        return is_whole and is_slow_worker(self.job, group) and starts_while_stopping(group, group)
+
     def transition(self, member: Member) -> DesiredTransition:
         """The mark with which the scheduler replaces an allocation of the batch."""
         is_paced = self.request.batch_size != ALL_AT_ONCE and not member.was_failing
@@ -235,9 +245,7 @@ class Restart:
         if alloc.terminal:
             return alloc.index >= group.count or not alloc.awaits_replacement or self._is_given_up(alloc)
         if alloc.id == member.alloc_id:
-            has_started = not self.request.reschedule and has_restarted(
-                alloc, member.grant, self.request.task
-            )
+            has_started = not self.replaces(alloc) and has_restarted(alloc, member.grant, self.request.task)
         else:
             has_started = alloc.client_status is ClientStatus.RUNNING
         if not has_started:

@@ -12,6 +12,8 @@ marked allocation, with the stop and the placement in one plan.
 - System work is marked when everything else has ended, and its routes have an instance on another node.
 - Before a shutdown, an instance that cannot leave its data, and all that is colocated with it, stops together with
   the system work. It waits only for the other instances of its group to become available.
+- A machine that shuts down waits for its slow workers anyway. So they stop first, and neither such an instance nor
+  the deadline takes anything else away until they have finished.
 - A CSI plugin stays until its volumes have left the node, even for a while after the deadline.
 - At the deadline everything that is left is marked, and the drain is done at once.
 
@@ -23,7 +25,7 @@ from dataclasses import dataclass, field
 
 from daemon.health.availability import Purpose, governing_version, group_availability
 from daemon.health.budget import Budget
-from daemon.model.alloc import Allocation, DesiredTransition
+from daemon.model.alloc import STOP_NOW, Allocation, DesiredTransition
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
@@ -31,6 +33,7 @@ from daemon.model.monitoring.fault import Isolate, Subject, unisolated
 from daemon.model.monitoring.health import migrate_rules
 from daemon.model.node import LEAVE_MARK, Node
 from daemon.model.policies import START_FIRST
+from daemon.model.releases.stop_order import is_slow_worker
 from daemon.model.scheduling.disruption import Availability
 from daemon.scheduler.reconcile.reschedule import has_attempt
 from daemon.state.kept_by_data import is_kept_by_data
@@ -100,10 +103,16 @@ def _check_node(state: State, node: Node, is_overdue: bool, paced: Paced, result
     live.sort(key=lambda alloc: (alloc.job_id, alloc.index, alloc.id))
     plugins = _needed_plugins(state, node, live, now_ns)
     live = [alloc for alloc in live if alloc.id not in plugins]
+    workers = _slow_workers_at_shutdown(state, node, live)
+    for alloc in workers if is_overdue else _kept_by_data(state, workers, now_ns):
+        if not (alloc.terminal or alloc.desired_transition.stops_now):
+            result.mark(alloc, STOP_NOW)
+    if is_overdue and workers:
+        return
     if is_overdue:
         _force(state, node, live, result, now_ns)
-    else:
-        _drain_gradually(state, node, live, paced, result, now_ns)
+    elif workers or not _try_to_finish(state, node, live, result, now_ns):
+        _drain_gradually(state, node, [each for each in live if each.id not in result.marks], paced, result)
     if plugins:
         # the drain lasts until the plugins have unmounted their volumes
         result.done.pop(node.id, None)
@@ -194,18 +203,21 @@ def _shuts_down(node: Node) -> bool:
     return node.last_drain is not None and LEAVE_MARK in node.last_drain.meta
 
 
-def _drain_gradually(
-    state: State,
-    node: Node,
-    live: list[Allocation],
-    paced: Paced,
-    result: Step,
-    now_ns: int,
-) -> None:
-    """Before the deadline: finish the drain, or add the node's service allocations to `paced`, by job and group."""
+def _slow_workers_at_shutdown(state: State, node: Node, live: list[Allocation]) -> list[Allocation]:
+    if not _shuts_down(node) or node.lost or state.feature_level < DesiredTransition.newer["stops_now"]:
+        return []
+    found = []
+    for alloc in live:
+        job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+        group = job.group(alloc.task_group) if job is not None and job.type is JobType.SERVICE else None
+        if job is not None and group is not None and is_slow_worker(job, group):
+            found.append(alloc)
+    return found
+
+
+def _drain_gradually(state: State, node: Node, live: list[Allocation], paced: Paced, result: Step) -> None:
+    """Before the deadline: add the node's service allocations to `paced`, by job and group."""
     assert node.drain_strategy is not None
-    if _try_to_finish(state, node, live, result, now_ns):
-        return
     deadline = node.drain_strategy.force_deadline_ns
     if deadline:
         result.next_ns = min(result.next_ns or deadline, deadline)
@@ -262,16 +274,22 @@ def _immovable_at_shutdown(state: State, node: Node, live: list[Allocation], now
     """
     if not _shuts_down(node):
         return []
+    found = _kept_by_data(state, live, now_ns)
+    keys = {(alloc.namespace, alloc.job_id) for alloc in found}
+    runs = _colocated_runs(state, live)
+    return found + [alloc for alloc, run in runs if run.is_one_off and (run.namespace, run.parent_id) in keys]
+
+
+def _kept_by_data(state: State, allocs: list[Allocation], now_ns: int) -> list[Allocation]:
+    """The instances that cannot leave their node, and that their groups can spare as well as they ever will."""
     found = []
-    for alloc in live:
+    for alloc in allocs:
         job = state.job(alloc.namespace, alloc.job_id)
         if job is None or job.type != JobType.SERVICE or job.is_colocated_run:
             continue
         if is_kept_by_data(state, job, alloc) and not _awaits_other_instances(state, job, alloc, now_ns):
             found.append(alloc)
-    keys = {(alloc.namespace, alloc.job_id) for alloc in found}
-    runs = _colocated_runs(state, live)
-    return found + [alloc for alloc, run in runs if run.is_one_off and (run.namespace, run.parent_id) in keys]
+    return found
 
 
 def _awaits_other_instances(state: State, job: Job, alloc: Allocation, now_ns: int) -> bool:

@@ -5,7 +5,9 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
+from daemon.dependencies.restores import running_workers
 from daemon.fleet.fleet import Fleet
+from daemon.model.alloc import STOP_NOW
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput
@@ -39,6 +41,7 @@ from daemon.server.controllers.volumes.placement import lacks_identity, out_of_r
 from daemon.server.controllers.volumes.replacements import unmet_dependency
 from daemon.server.controllers.volumes.repositories import Repositories, repository_of, stored_repository
 from daemon.state.commands import (
+    AllocTransition,
     BackupRepositoryUpdate,
     JobRegister,
     RoomRelease,
@@ -143,6 +146,7 @@ class VolumeController(Controller):
                     volume, step=None, error=obstacle.why, is_interrupted=obstacle.is_node_lost
                 )
             elif volume.step is Step.WAIT and not volume.copy_of:
+                await self._stop_workers(volume)
                 await self._stop_users(volume)
             return _BUSY_S
         try:
@@ -232,6 +236,24 @@ class VolumeController(Controller):
         operation = replace(self._new_local_operation(volume, LISTING, (Step.LIST,)), repository=repository)
         await self.begin((replace(volume, operation=operation),))
         return True
+
+    async def _stop_workers(self, volume: DynamicVolume) -> None:
+        """For a restore, whose step `wait` begins when they have ended."""
+        context = self._context
+        workers = [
+            (job, alloc)
+            for job, alloc in running_workers(context.state, [volume])
+            if not (alloc.terminal or alloc.desired_transition.stops_now)
+        ]
+        if not workers:
+            return
+        jobs = {job.key: job for job, _ in workers}
+        command = AllocTransition(
+            time_ns=context.clock.now_ns(),
+            transitions={alloc.id: STOP_NOW for _, alloc in workers},
+            evaluations=tuple(context.evaluation(job, Trigger.ALLOC_STOP) for job in jobs.values()),
+        )
+        await context.propose(command)
 
     async def _stop_users(self, volume: DynamicVolume) -> None:
         """Begin the step that stops the users, if the nodes are ready and the disruption budget allows it."""

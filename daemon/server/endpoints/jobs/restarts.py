@@ -100,9 +100,10 @@ class RestartEndpoints(Endpoints):
         if not await grants.grant(allocs):
             return self._answer(restart.progress)
         begun = tuple(alloc.id for alloc in allocs)
-        if restart.request.reschedule:
-            await self._reschedule(restart, [member for _, member in batch.members])
-        elif failure := await self._restart_in_place(restart.request, allocs):
+        if replaced := [member for alloc, member in batch.members if restart.replaces(alloc)]:
+            await self._reschedule(restart, replaced)
+        staying = [alloc for alloc in allocs if not restart.replaces(alloc)]
+        if failure := await self._restart_in_place(restart.request, staying):
             return replace(self._answer(replace(progress, batch=())), begun=begun, failure=failure)
         progress = replace(progress, batch=(*progress.batch, *(member for _, member in batch.members)))
         return replace(self._answer(progress), begun=begun)

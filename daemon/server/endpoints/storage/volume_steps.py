@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.base import Empty
+from daemon.dependencies.restores import running_workers
 from daemon.model.errors import Conflict, NotFound, Unavailable
 from daemon.model.storage.backup import DAY_NS
 from daemon.model.storage.volume import READY, RESTORE, DynamicVolume, Step, VolumeOperation
@@ -56,6 +57,10 @@ class VolumeStepEndpoints(Endpoints):
         state = self._context.state
         if request.step in _NOT_IN_MIGRATIONS and self._awaits_migration(record.operation):
             raise Unavailable("a migration is running", retry_after_s=0.5)
+        if request.step is Step.WAIT and any(
+            running_workers(state, state.volumes.in_operation(request.operation_id))
+        ):
+            raise Unavailable("a worker is finishing its job", retry_after_s=0.5)
         access = self._repositories.access
         tasks: tuple[api.ArrivingTask, ...] = ()
         if request.step in (Step.COPY, Step.RESTORE):
