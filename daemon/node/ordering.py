@@ -39,10 +39,9 @@ def first_to_pause(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
 
 
 def first_at_shutdown(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
-    """Those that nothing needs. The rest of a job goes on until its slow workers have finished."""
+    """The machine has to wait for its slow workers, so all else serves until they have finished."""
     workers = [each for each in runners if is_slow_worker(each.placed.job, each.placed.group)]
-    busy_jobs = {each.placed.job.key for each in workers}
-    return workers + unneeded([each for each in runners if each.placed.job.key not in busy_jobs])
+    return workers or unneeded(runners)
 
 
 def paused_with(

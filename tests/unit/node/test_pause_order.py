@@ -26,8 +26,9 @@ def test_slow_writers_stop_first_and_routed_ones_last(tmp_path):
     assert order == ["worker", "db", "cache", "api"]
 
 
-def test_a_shutdown_leaves_the_rest_of_a_job_running_until_its_worker_has_finished(tmp_path):
-    job = read(tmp_path, PROJECT).job
-    running = [SimpleNamespace(placed=SimpleNamespace(job=job, group=group)) for group in job.task_groups]
+def test_a_shutdown_leaves_all_else_running_until_a_worker_has_finished(tmp_path):
+    jobs = [read(tmp_path, text).job for text in (PROJECT, "name: other\nservices: {site: {image: s}}")]
+    placed = (SimpleNamespace(job=job, group=group) for job in jobs for group in job.task_groups)
+    running = [SimpleNamespace(placed=each) for each in placed]
     [worker] = first_at_shutdown(running)
     assert worker.placed.group.name == "worker"
