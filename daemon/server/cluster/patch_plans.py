@@ -7,6 +7,7 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from daemon.api.patching import PlannedMachine
 from daemon.model.alloc import Allocation
 from daemon.model.enums import Eligibility, JobType, NodeStatus
+from daemon.model.job import Job
 from daemon.model.node import BOOT_ID, LEAVE_MARK, PATCH_MARK
 from daemon.model.server import ServerHealth
 from daemon.server.cluster.health import ALIVE
@@ -49,14 +50,27 @@ def _stays(state: State, alloc: Allocation, tied: JobKeys) -> bool:
     job = state.job(alloc.namespace, alloc.job_id)
     if job is None or job.type is JobType.SYSTEM:
         return not alloc.terminal
-    is_kept = job.type is JobType.SERVICE and (job.key in tied or is_kept_by_data(state, job, alloc))
-    return is_kept and not alloc.terminal and not job.is_one_off
+    return _is_kept(state, job, alloc, tied) and not alloc.terminal and not job.is_one_off
+
+
+def _is_kept(state: State, job: Job, alloc: Allocation, tied: JobKeys) -> bool:
+    return job.type is JobType.SERVICE and (job.key in tied or is_kept_by_data(state, job, alloc))
 
 
 def leaving(state: State, node_id: str, tied: JobKeys) -> list[str]:
     """The jobs that a drain has yet to move, or to wait for."""
     live = (alloc for alloc in state.allocs_by_node(node_id) if not alloc.client_terminal)
     return sorted({alloc.job_id for alloc in live if not _stays(state, alloc, tied)})
+
+
+def staying(state: State, node_id: str, tied: JobKeys) -> set[tuple[str, str]]:
+    """The jobs that have an instance there that no drain can move, also one that has failed."""
+    found = set()
+    for alloc in state.allocs_by_node(node_id):
+        job = state.job(alloc.namespace, alloc.job_id)
+        if job is not None and _is_kept(state, job, alloc, tied):
+            found.add(job.key)
+    return found
 
 
 def planned(

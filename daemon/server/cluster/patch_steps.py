@@ -4,7 +4,7 @@ Theory: level-triggered. A step follows from the record and from how the cluster
 again. A machine's turn ends only when the cluster has been as healthy as at the beginning for a while.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -47,6 +47,8 @@ class Sight(NamedTuple):
     unwell: dict[tuple[str, str], str]
     #: by the id of a node: the jobs that have yet to leave it.
     leaving: Callable[[str], Sequence[str]]
+    #: by the id of a node: the jobs that cannot leave it.
+    staying: Callable[[str], Collection[tuple[str, str]]]
 
 
 Decision = tuple[Patching | None, PatchStep]
@@ -114,9 +116,21 @@ def _next_turn(run: Patching, machine: Standing, sight: Sight) -> Decision:
     return replace(run, turn=turn), step_for(turn, machine, PatchAction.DRAIN)
 
 
+def _is_needed(run: Patching, machine: Standing, sight: Sight) -> bool:
+    """Whether a job that the run awaits can recover only on this machine, as after a deployment meanwhile."""
+    awaited = sight.unwell.keys() - set(run.excused)
+    if awaited.isdisjoint(sight.staying(machine.node_id)):
+        return False
+    return machine.takes_work or not sight.leaving(machine.node_id)
+
+
 def _prepare(run: Patching, turn: Turn, machine: Standing, sight: Sight) -> Decision:
     if not machine.is_up:
         return run, step_for(turn, machine, PatchAction.WAIT, "the machine, which is down")
+    if _is_needed(run, machine, sight):
+        if turn.took_work and not machine.takes_work:
+            return run, step_for(turn, machine, PatchAction.RELEASE)
+        return run, step_for(turn, machine, PatchAction.WAIT, _trouble(run, sight))
     if machine.needs_drain:
         return run, step_for(turn, machine, PatchAction.DRAIN)
     if leaving := sight.leaving(machine.node_id):

@@ -160,4 +160,5 @@ class PatchEndpoints(Endpoints):
             unhealthy_servers=sorted(server.name for server in servers if not server.healthy),
             unwell=unwell,
             leaving=lambda node_id: patch_plans.leaving(state, node_id, self._tied(node_id)),
+            staying=lambda node_id: patch_plans.staying(state, node_id, self._tied(node_id)),
         )

@@ -9,7 +9,7 @@ from daemon.server.cluster.patch_plans import obstacles
 from daemon.server.cluster.patch_steps import Sight, Standing, advance
 
 MACHINES = [Standing("1", "a", "n1", "old", must_hand_over=True), Standing("2", "b", "n2", "old")]
-CALM = Sight(0, MACHINES, [], {("default", "broken"): "failed"}, lambda node_id: [])
+CALM = Sight(0, MACHINES, [], {("default", "broken"): "failed"}, lambda node_id: [], lambda node_id: [])
 TROUBLES = [
     CALM._replace(unhealthy_servers=["c"]),
     CALM._replace(unwell={("default", "shop"): "degraded"}),
@@ -53,6 +53,24 @@ def test_a_server_that_is_back_before_its_node_has_not_returned():
     assert actions(returning, [(1, without_node), (30, without_node), (31, CALM)]) == [
         *["wait b"] * 2,
         "release b",
+    ]
+
+
+def test_a_job_that_needs_the_drained_machine_gets_it_back_until_it_is_well():
+    shop = ("default", "shop")
+    drained = CALM._replace(unwell={shop: "deploying"}, staying=lambda node_id: [shop])
+    released = drained._replace(machines=[MACHINES[1]._replace(takes_work=True, needs_drain=True)])
+    sights = [
+        (1, drained),
+        (2, released),
+        (3, released._replace(unwell={})),
+        (4, drained._replace(unwell={})),
+    ]
+    assert actions(run(Turn(machine_id="2", took_work=True)), sights) == [
+        "release b",
+        "wait b",
+        "drain b",
+        "run b",
     ]
 
 
