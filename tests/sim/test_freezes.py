@@ -94,3 +94,31 @@ async def test_a_spread_project_is_read_at_one_moment(user, fault, struck):
     assert tuple(map(data.newest_snapshot, VOLUMES)) in witness.moments
     assert user.tasks == tasks and not any(task.is_frozen for task in tasks)
     assert witness.longest_s <= BOUND_S + 1
+
+
+@pytest.mark.parametrize("names_snapshot", [False, pytest.param(True, marks=pytest.mark.thorough)])
+@story(SHOP)
+async def test_a_spread_project_is_restored_in_one_switch(user, names_snapshot):
+    await user.run_job(replace(service_job(SHOP), meta={COMPOSE_META: "shop"}))
+    await user.until_deployed()
+    data, before = user.observer.world.volume_data, user.tasks
+    for _ in range(2):
+        await user.operate(api.VOLUME_BACKUP, api.VolumeBackupRequest(id=VOLUMES[0]))
+    chosen = 0 if names_snapshot else 1
+    snapshot = data.listed[VOLUMES[1]][chosen].id if names_snapshot else ""
+    user.node_of(SHOP, 0).machine.disk_slow_s = 1.0
+
+    with user.timeline.during("restore", SHOP.name):
+        for volume in VOLUMES:
+            user._writes.restore_ordered(volume, force=False)
+        request = api.VolumeRestoreRequest(id=VOLUMES[1], with_companions=True, snapshot=snapshot)
+        await user.operate(api.VOLUME_RESTORE, request)
+        await user.until(lambda: len(set(user.tasks) - set(before)) == 2, 30)
+    assert max(task.ended_s for task in before) < min(task.started_s for task in user.tasks)
+    for task in user.tasks:
+        [(volume, directory)] = task.volumes.items()
+        stored = data.snapshots[volume][chosen]
+        assert (
+            tuple(row for row in data.directories[directory] if row <= data.snapshots[volume][1][-1])
+            == stored
+        )

@@ -64,21 +64,22 @@ def backup(session: Session, volume: str, job: str, detach: bool) -> None:
     follow(session, volume, detach=detach)
 
 
+def _last_operation(session: Session, volume: DynamicVolume) -> str:
+    operation = session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace).volume.operation
+    return operation.id if operation is not None else ""
+
+
 def back_up_job(session: Session, job: str, namespace: str, *, detach: bool = False) -> None:
     """Raises: NotFound, Conflict."""
     begun: set[str] = set()
 
-    def last_operation(volume: DynamicVolume) -> str:
-        operation = session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace).volume.operation
-        return operation.id if operation is not None else ""
-
     def back_up(volume: DynamicVolume) -> None:
-        if begun and last_operation(volume) in begun:
+        if begun and _last_operation(session, volume) in begun:
             return  # it was frozen together with the volumes of another node
         if not detach:
             await_backup(session, volume.id, volume.namespace)
         session.call(api.VOLUME_BACKUP, id=volume.id, namespace=volume.namespace, with_companions=True)
-        begun.add(last_operation(volume))
+        begun.add(_last_operation(session, volume))
         follow(session, volume.id[:8], detach=detach, namespace=volume.namespace)
 
     _run_one_at_a_time(_one_of_each_set(session, _backed_up_volumes_of(session, job, namespace)), back_up)
@@ -213,7 +214,8 @@ def restore(
         _fetch_file(session, volume, path, folder or Path(), options)
         return
     _check_restore_options(session, options, job=job, lost=lost)
-    restore_set = partial(_restore_set, session, options, yes=yes, detach=detach)
+    begun: set[str] = set()
+    restore_set = partial(_restore_set, session, options, begun, yes=yes, detach=detach)
     if lost:
         _restore_lost(session, restore_set, options["excluded"])
         return
@@ -223,13 +225,17 @@ def restore(
         own = _backed_up_volumes_of(session, job, session.namespace)
         wanted = _without(own, options["excluded"])
         volumes = _with_snapshot(session, wanted, options["snapshot"])
-        _warn_of_other_sets(session, wanted, volumes)
+        unnamed = [each for each in wanted if each not in volumes]
         volumes = _without_leftovers(session, volumes, _summaries(session, session.namespace))
         if not with_linked:
             _require_unlinked(session, job, own)
         _warn_of_lost_exclusions(session, options["excluded"])
         _check_folders(session, wanted, in_place=options["in_place"], yes=yes)
         _run_one_at_a_time(_one_of_each_set(session, volumes), restore_set)
+        if kept := sorted({each.name for each in unnamed if _last_operation(session, each) not in begun}):
+            session.console.warn(
+                f"the snapshot is of a backup without {', '.join(kept)}, which keep their present data"
+            )
         return
     details = session.call(VOLUME_GET, id=volume)
     _check_folders(session, [details.volume], in_place=options["in_place"], yes=yes)
@@ -251,13 +257,16 @@ def _fetch_file(session: Session, volume: str, path: str, folder: Path, options:
 def _restore_set(
     session: Session,
     options: dict[str, Any],
+    begun: set[str],
     volume: DynamicVolume,
     *,
     yes: bool,
     detach: bool,
     from_copies: bool = False,
 ) -> None:
-    """Restore a volume and those that are backed up with it."""
+    """Restore a volume and those that are backed up with it. `begun`: the ids of this command's operations."""
+    if begun and _last_operation(session, volume) in begun:
+        return  # it was restored together with the volumes of another node
     with ExitStack() as stack:
         node_id = options["node_id"]
         if options["force"]:
@@ -279,6 +288,7 @@ def _restore_set(
             take_copies(session, fields, _summaries_with_copies(session, volume.namespace), detach=detach)
             return
         session.call(api.VOLUME_RESTORE, with_companions=True, **fields)
+        begun.add(_last_operation(session, volume))
         follow(session, volume.id[:8], detach=detach, namespace=volume.namespace)
 
 
@@ -422,16 +432,6 @@ def _with_snapshot(session: Session, volumes: list[DynamicVolume], snapshot: str
     rows = (each for page in session.pages(REPOSITORY_LIST) for each in page.repositories)
     names = {each.volume_name for each in rows if snapshot[:8] in each.snapshots}
     return [each for each in volumes if each.name in names] or volumes
-
-
-def _warn_of_other_sets(session: Session, wanted: list[DynamicVolume], chosen: list[DynamicVolume]) -> None:
-    if len(chosen) == len(wanted):
-        return
-    restored = set().union(*(_keys_of_set(session, volume) for volume in chosen))
-    if others := sorted({volume.name for volume in wanted if volume.key not in restored}):
-        session.console.warn(
-            f"the snapshot is of a backup without {', '.join(others)}, which keep their present data"
-        )
 
 
 def _keys_of_set(session: Session, volume: DynamicVolume) -> set[tuple[str, str, str]]:

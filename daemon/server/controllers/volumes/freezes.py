@@ -51,6 +51,13 @@ def with_other_nodes(state: State, volumes: list[DynamicVolume]) -> list[Dynamic
     return list(found.values())
 
 
+def restored_together(state: State, volumes: list[DynamicVolume]) -> list[DynamicVolume]:
+    """Like `with_other_nodes`, where one switch can replace them all. It knows the volumes by their names."""
+    found = with_other_nodes(state, volumes)
+    has_namesakes = len({volume.name for volume in found}) < len(found)
+    return volumes if has_namesakes or out_of_reach(state, volumes[0]) else found
+
+
 def _is_readable(state: State, volume: DynamicVolume) -> bool:
     return volume.status == READY and not out_of_reach(state, volume)
 

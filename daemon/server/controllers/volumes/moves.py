@@ -1,6 +1,6 @@
 """Plans moves and restores: which volumes go together, and which node can take them with their jobs. Pure."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -219,7 +219,30 @@ class Planner:
         repositories: Mapping[str, str],
         request: VolumeRestoreRequest,
     ) -> tuple[DynamicVolume, ...]:
-        """Plan the restore of volumes of one node. `repositories`: their keys, by volume name. Raises: Conflict."""
+        """Plan the restore of volumes, with one pause and one switch. Raises: Conflict.
+
+        Those of several nodes each stay on their own. `repositories`: their keys, by volume name.
+        """
+        by_node: defaultdict[str, list[DynamicVolume]] = defaultdict(list)
+        for volume in volumes:
+            by_node[volume.node_id].append(volume)
+        records = [
+            record
+            for own in by_node.values()
+            for record in self._restore_node(own, node, repositories, request)
+        ]
+        longest = max(
+            (record.operation for record in records if record.operation), key=lambda each: len(each.steps)
+        )
+        return tuple(record.operating(id=longest.id, steps=longest.steps) for record in records)
+
+    def _restore_node(
+        self,
+        volumes: Sequence[DynamicVolume],
+        node: Node | None,
+        repositories: Mapping[str, str],
+        request: VolumeRestoreRequest,
+    ) -> tuple[DynamicVolume, ...]:
         for each in volumes:
             require_idle(self.state, each, needs_data=False)
             _require_visible_restore(self.state, each, in_place=request.in_place, is_alone=len(volumes) == 1)

@@ -38,9 +38,14 @@ class Members:
         self._performer = performer
         self._operation: VolumeOperation = performer.operation
         self._all = state.volumes.in_operation(self._operation.id)
-        self.records = [each for each in self._all if bool(each.copy_of) == bool(performer.copy_of)]
-        if self._operation.kind == BACKUP:
-            self.records = [each for each in self.records if each.node_id == performer.node_id]
+        #: also those of other nodes. A restore chooses its snapshots for all of them.
+        self._alike = [each for each in self._all if bool(each.copy_of) == bool(performer.copy_of)]
+        self.records = [each for each in self._alike if each.node_id == performer.node_id]
+
+    @property
+    def is_first(self) -> bool:
+        """Whether no other node has performed the current step."""
+        return not any(each.operation and each.operation.is_step_done for each in self._alike)
 
     def repository(self, record: DynamicVolume) -> BackupRepository:
         assert record.operation is not None
@@ -134,7 +139,7 @@ class Members:
 
     def stored(self) -> dict[str, str]:
         """By volume, the snapshots of this backup. Raises: Conflict."""
-        found = taken_together(self._listings(), self._operation.id[:8])
+        found = taken_together(self._listings(self.records), self._operation.id[:8])
         if not found:
             raise Conflict(
                 "the repository does not list the new snapshot; check the node's clock and the storage"
@@ -166,7 +171,7 @@ class Members:
         Raises: Conflict, NotFound.
         """
         wanted = self._operation.snapshot
-        listings = self._listings()
+        listings = self._listings(self._alike)
         if wanted and len(listings) == 1:
             return dict.fromkeys(listings, wanted), ""
         used = {name: listing for name, listing in listings.items() if name not in self._unused}
@@ -174,7 +179,7 @@ class Members:
             named = _find(listings, wanted)
             chosen, warning = _same_backup(used, named), ""
         else:
-            restorable = {each.copy_of: self.repository(each).restorable for each in self.records}
+            restorable = {each.copy_of: self.repository(each).restorable for each in self._alike}
             listings = {name: restorable[name] for name in listings}
             chosen, warning = self._newest_to_restore(
                 self._of_one_cluster({name: listings[name] for name in used})
@@ -186,7 +191,7 @@ class Members:
 
     def readers_left_behind(self) -> list[str]:
         """A warning for each job that only reads a directory by its path, which is restored on another node."""
-        copies = {record.copy_of: record for record in self.records}
+        copies = {record.copy_of: record for record in self._alike}
         warnings = []
         for volume in self._all:
             if is_reached_by_path(volume) and copies[volume.name].node_id != volume.node_id:
@@ -211,7 +216,7 @@ class Members:
             for group in job.task_groups
             if group.keep_anonymous_volumes and leaves_anonymous_volume_unused(group)
         }
-        names = {record.copy_of for record in self.records}
+        names = {record.copy_of for record in self._alike}
         # with nothing else to restore, the user wants the old data of these
         return set() if names <= unused else names & unused
 
@@ -233,13 +238,13 @@ class Members:
             )
         elif newer := [name for name, listing in listings.items() if listing[-1] != chosen[name]]:
             warning = f"this is the newest backup that has all volumes; there are newer snapshots of {', '.join(newer)}"
-        for record in self.records:
+        for record in self._alike:
             if record.copy_of in chosen:
                 _require_unsuspicious(self.repository(record), chosen[record.copy_of])
         return chosen, warning
 
-    def _listings(self) -> dict[str, list[Snapshot]]:
-        return {each.copy_of or each.name: self.repository(each).listed for each in self.records}
+    def _listings(self, records: Sequence[DynamicVolume]) -> dict[str, list[Snapshot]]:
+        return {each.copy_of or each.name: self.repository(each).listed for each in records}
 
     def _of_one_cluster(self, listings: Mapping[str, Sequence[Snapshot]]) -> dict[str, list[Snapshot]]:
         """The listings with only the snapshots of the cluster to restore from. Raises: NotFound."""

@@ -15,6 +15,7 @@ from daemon.model.storage.path_mounts import written_by_path
 from daemon.model.storage.snapshots import Snapshot, taken_together
 from daemon.model.storage.volume import DynamicVolume, anonymous_name
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.controllers.volumes.freezes import restored_together
 from daemon.server.controllers.volumes.moves import backed_up_together
 from daemon.server.controllers.volumes.repositories import stored_repository
 from daemon.server.endpoints.base import Endpoints
@@ -151,11 +152,11 @@ def _wanted(job: Job, written: list[DynamicVolume], names: Sequence[str]) -> lis
 
 def _one_set(state: State, volumes: list[DynamicVolume]) -> list[DynamicVolume]:
     """Raises Conflict, unless one backup reads all of them."""
-    together = {volume.key for volume in backed_up_together(state, volumes[0])}
+    together = {volume.key for volume in restored_together(state, backed_up_together(state, volumes[0]))}
     if apart := [volume.name for volume in volumes if volume.key not in together]:
         raise Conflict(
-            f'the volumes "{volumes[0].name}" and "{apart[0]}" have no writer in common, so they cannot return in one '
-            f"pause. Add `-volume NAME` for the one that the release has damaged, and repeat the command for any "
+            f'the volumes "{volumes[0].name}" and "{apart[0]}" are not backed up together, so they cannot return in '
+            "one pause. Add `-volume NAME` for the one that the release has damaged, and repeat the command for any "
             f"other: {', '.join(volume.name for volume in volumes)}"
         )
     return volumes

@@ -30,6 +30,7 @@ from daemon.model.storage.volume import (
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.volumes.found import accepted_with, record_for
+from daemon.server.controllers.volumes.freezes import restored_together
 from daemon.server.controllers.volumes.left_copies import switch_to_copies
 from daemon.server.controllers.volumes.moves import backed_up_together, require_idle
 from daemon.server.controllers.volumes.placement import find_volume, out_of_reach
@@ -93,12 +94,19 @@ class VolumeDataEndpoints(Endpoints):
             return await self._take_copies(volume, request)
         controller = self._leader().volumes
         volumes = backed_up_together(self._context.state, volume) if request.with_companions else [volume]
+        if request.with_companions and not (request.force or request.node_id):
+            volumes = restored_together(self._context.state, volumes)
         volumes = [each for each in volumes if each.id == volume.id or each.name not in request.excluded]
         candidates = {
             each.name: repositories_of(self._context.state, each.namespace, each.name, call)
             for each in volumes
         }
         companion_snapshots = same_backup(candidates, request.snapshot)
+        if request.snapshot:
+            # the backup may be from a time when another node was away, or was not frozen with this one
+            volumes = [
+                each for each in volumes if each.node_id == volume.node_id or each.name in companion_snapshots
+            ]
         repositories = {}
         for each in volumes:
             snapshot = companion_snapshots.get(each.name, request.snapshot)

@@ -65,7 +65,7 @@ class VolumeStepEndpoints(Endpoints):
         tasks: tuple[api.ArrivingTask, ...] = ()
         if request.step in (Step.COPY, Step.RESTORE):
             tasks = arriving_tasks(state, state.volumes.in_operation(request.operation_id), self._logins)
-        written = self._to_swap(record.operation)
+        written = self._to_swap(record.operation, record.node_id)
         if not request.step.uses_restic:
             return api.StepGrant(index=state.index, tasks=tasks, written=written)
         members = Members(state, record)
@@ -85,14 +85,17 @@ class VolumeStepEndpoints(Endpoints):
         state = self._context.state
         return awaits_migration(state, state.volumes.in_operation(operation.id), self._context.clock.now_ns())
 
-    def _to_swap(self, operation: VolumeOperation) -> dict[str, tuple[str, ...]]:
+    def _to_swap(self, operation: VolumeOperation, node_id: str) -> dict[str, tuple[str, ...]]:
         volumes = self._context.state.volumes
         records = volumes.in_operation(operation.id) if Step.SWAP in operation.steps else ()
         reverted = self._leader().volumes.reverted_job(operation.id) if records else None
         return {
             record.storage_id: tuple(sorted(volumes.written_subpaths(record, reverted)))
             for record in records
-            if record.operation is not None and record.operation.in_place and not record.copy_of
+            if record.node_id == node_id
+            and record.operation
+            and record.operation.in_place
+            and not record.copy_of
         }
 
     @handles(api.NODE_MEET_FOR_FREEZE)
@@ -170,7 +173,12 @@ class VolumeStepEndpoints(Endpoints):
         try:
             if not error and report.step in (Step.BACKUP, Step.PAUSED_BACKUP):
                 snapshots = members.stored()
-            elif not error and report.step is Step.LIST and record.operation.kind == RESTORE:
+            elif (
+                not error
+                and report.step is Step.LIST
+                and record.operation.kind == RESTORE
+                and members.is_first
+            ):
                 snapshots, warning = members.to_restore()
                 warning = "; ".join(filter(None, (warning, *members.readers_left_behind())))
         except (Conflict, NotFound) as refusal:

@@ -104,7 +104,9 @@ def test_only_an_unused_volume_without_a_snapshot_is_left_out(agent, encamp, wor
 
     agent.on(api.VOLUME_SUMMARIES, lambda request: api.VolumeSummariesResponse(summaries=(used, old)))
     agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse(writer=BackupWriter(id="ours")))
-    agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=restored))
+    agent.on(
+        api.VOLUME_GET, lambda query: api.VolumeResponse(volume=old.volume if "b" in query.id else restored)
+    )
     agent.on(api.VOLUME_RESTORE, restore)
     result = encamp("volume", "restore", "-detach", *words)
     assert result.code == (0 if is_left_out else 1), result.err
