@@ -172,6 +172,20 @@ def test_a_restart_starts_the_next_worker_at_once(is_spread):
     tell(story, is_spread=is_spread)
 
 
+def test_a_worker_on_an_ineligible_node_restarts_in_place():
+    async def story(user):
+        [worker] = user.containers("worker")
+        node_id = user.node_of_task(worker).identity.node_id
+        await user.call(
+            api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=node_id, eligibility="ineligible")
+        )
+        await user.restart(SimpleNamespace(name=NAME), USUAL_S, group="worker")
+        [successor] = user.containers("worker")
+        assert successor is not worker and successor.responds
+
+    tell(story)
+
+
 @pytest.mark.parametrize("is_spread", [False, True])
 def test_no_worker_brings_a_job_from_the_old_data_into_the_restored_one(is_spread):
     async def story(user):

@@ -187,6 +187,9 @@ class Restart:
         group = self.job.group(alloc.task_group)
         if self.request.reschedule or group is None:
             return self.request.reschedule
+        node = self.state.node(alloc.node_id)
+        if node is None or not node.ready:
+            return False  # data may tie its successor to this node, which takes no new allocation
         is_whole = not self.request.task or len(group.tasks) == 1
         return is_whole and is_slow_worker(self.job, group) and starts_while_stopping(group, group)
 
@@ -245,7 +248,9 @@ class Restart:
         if alloc.terminal:
             return alloc.index >= group.count or not alloc.awaits_replacement or self._is_given_up(alloc)
         if alloc.id == member.alloc_id:
-            has_started = not self.replaces(alloc) and has_restarted(alloc, member.grant, self.request.task)
+            has_started = not self.request.reschedule and has_restarted(
+                alloc, member.grant, self.request.task
+            )
         else:
             has_started = alloc.client_status is ClientStatus.RUNNING
         if not has_started:
