@@ -89,7 +89,7 @@ def off(session: Session, job: str) -> int:
     """Send the requests of a job's routes to its instances again. Exits 2 if an ingress node has not confirmed that."""
     named = _locate(session, job)
     session.call(api.JOB_MAINTENANCE, **named)
-    return _confirm(session, named, f'Job "{named["job_id"]}" is not in maintenance.')
+    return _confirm(session, named, f'Job "{named["job_id"]}" is out of maintenance.')
 
 
 @command("page", example="encamp maintenance page shop sorry.html\nencamp maintenance page -remove shop")

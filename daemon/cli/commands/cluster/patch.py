@@ -63,7 +63,7 @@ def patch(
     if cancel:
         step = session.call(api.PATCH_CANCEL)
         Run(session, words, timeout_s).give_back(step)
-        session.console.line("No run of `cluster patch` is left.")
+        session.console.line("The run of `cluster patch` is cancelled, if there was one.")
         return
     if not any("{}" in word for word in words):
         raise InvalidInput("give a command with {} for the machine's name, as in `-- ssh {} 'sudo reboot'`")

@@ -14,6 +14,7 @@ from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.endpoints.base import Endpoints, Parts
+from daemon.server.why.reasons import is_behind
 from daemon.state.commands import PatchingPut
 lazy from daemon.server.cluster import patch_plans, patch_steps, removal
 lazy from daemon.server.cluster.other_places import tied_jobs
@@ -152,6 +153,9 @@ class PatchEndpoints(Endpoints):
             and (job := state.job(*key))
             and job.type in (JobType.SERVICE, JobType.SYSTEM)
         }
+        for key in (key for key, each in health.items() if each.health is JobHealth.REVERTED):
+            if (reverted := state.job(*key)) and is_behind(reverted, state.alloc_outlines(*key)):
+                unwell[key] = "being rolled back"
         return patch_steps.Sight(
             now_ns=self._context.clock.now_ns(),
             machines=[
