@@ -22,6 +22,9 @@ class TaskEvent(Wire, frozen=True, kw_only=True):
         return (self.display_message or self.message or self.type).splitlines()
 
 
+_SIGKILL = 9
+
+
 class TaskState(Wire, frozen=True, kw_only=True):
     """State of a task, with its last 10 events, and the last 10 changes of its checks among them."""
 
@@ -37,6 +40,12 @@ class TaskState(Wire, frozen=True, kw_only=True):
     def successful(self) -> bool:
         """True when the task has ended and has not failed."""
         return self.state == TaskStateName.DEAD and not self.failed
+
+    @property
+    def ended_by_sigkill(self) -> bool:
+        """About its last end. Container engines report a signal as an exit code."""
+        ends = [event for event in self.events if event.type == EventType.TERMINATED]
+        return bool(ends) and (ends[-1].signal == _SIGKILL or ends[-1].exit_code == 128 + _SIGKILL)
 
     @property
     def waits_for_restart(self) -> bool:

@@ -232,8 +232,9 @@ class SimDriver(Driver):
         if task is None or task.result is not None:
             return
         task.signal()
-        await asyncio.sleep(min(task.stop_s, timeout_s))
-        task.end(ExitResult(signal=15))
+        stop_s = task.stop_s
+        await asyncio.sleep(min(stop_s, timeout_s))
+        task.end(ExitResult(signal=15 if stop_s <= timeout_s else 9))
 
     async def destroy(self, task_id):
         await self._ask(0.02)

@@ -221,3 +221,36 @@ def test_a_successor_that_must_wait_misses_no_deadline(obstacle):
         assert successor.started_s >= worker.ended_s
 
     tell(story, **obstacle)
+
+
+def test_a_release_says_that_it_has_killed_a_worker():
+    async def story(user):
+        worker = user.occupy_worker()
+        await user.ship()
+        await user.expect("successful", USUAL_S)
+        await asyncio.sleep(30)
+        outcome = (await user.call(api.JOB_OUTCOME, api.JobOutcomeQuery(id=NAME, skips_routes=True))).outcome
+        assert worker.ended_s < worker.works_until_s
+        [warning] = outcome.warnings
+        assert 'the old "worker" was killed 10s' in warning and "stop_grace_period" in warning
+
+    tell(story, stop_grace_period_s=10)
+
+
+def test_a_rollback_that_a_drain_holds_up_is_not_reported_as_done():
+    async def story(user):
+        async def alerts():
+            return str((await user.call(api.ALERT_LIST, api.ALERT_LIST.request())).alerts)
+
+        await user.ship(web=Program(run_s=40, exit_code=1))
+        await user.expect("successful", USUAL_S)
+        node_id = user.node_of_task(user.containers("db")[0]).identity.node_id
+        with user.timeline.during("drain", NAME):
+            await user.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=node_id, drain_spec=api.DrainSpec()))
+            await asyncio.sleep(2 * USUAL_S)
+            assert "node drain -disable" in await alerts() and "was reverted" not in await alerts()
+            await user.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=node_id, mark_eligible=True))
+            await user.expect_running(0, despite_upheaval=True)
+        assert "was reverted" in await alerts()
+
+    tell(story, has_uploads=True, failure_action="rollback")

@@ -13,10 +13,11 @@ from msgspec.structs import replace
 from daemon.api.ingress import RouteStatus
 from daemon.api.outcomes import Outcome, Verdict
 from daemon.health.outcomes.attempt import Attempt, described
+from daemon.health.outcomes.predecessors import with_predecessors
 from daemon.health.outcomes.standings import GRACE_NS, Tally, tallies
 from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S
-from daemon.model.enums import ClientStatus, JobType
+from daemon.model.enums import JobType
 from daemon.model.monitoring.last_words import ailment, last_words
 from daemon.model.networking.route import UPSTREAMS_REFRESH_MS
 from daemon.model.policies import UpdateStrategy
@@ -40,7 +41,7 @@ def of_service(attempt: Attempt, routes: Sequence[RouteStatus]) -> Outcome:
     if outcome.is_good:
         outcome = _with_routes(attempt, outcome, routes, _last_progress_ns(attempt, counted))
     if outcome.is_good:
-        outcome = _with_finishing(attempt, outcome)
+        outcome = with_predecessors(attempt, outcome)
     if outcome.verdict is Verdict.UNDER_WAY and not (attempt.deployment and attempt.deployment.active):
         attempt.deadlines.check_again_in(_RECHECK_NS)
     return replace(
@@ -182,21 +183,6 @@ def _with_routes(attempt: Attempt, good: Outcome, routes: Sequence[RouteStatus],
     cause = f"clients cannot use {unusable} yet"
     headline = f'Job "{attempt.job.id}" runs, but {cause}; the warnings say what to do'
     return replace(good, verdict=Verdict.UNREACHABLE, headline=headline, cause=cause, warnings=warnings)
-
-
-def _with_finishing(attempt: Attempt, good: Outcome) -> Outcome:
-    """A release does not wait for the old instances whose successors have started beside them."""
-    groups = attempt.job.task_groups
-    names = {group.name for group in groups if group.update and group.update.start_while_stopping}
-    stopped = (alloc for alloc in attempt.all_allocs if alloc.task_group in names and alloc.server_terminal)
-    finishing = [alloc for alloc in stopped if alloc.client_status is ClientStatus.RUNNING] if names else []
-    lines = [
-        f'Still finishing its work: "{alloc.task_group}" of version {alloc.job_version}, in allocation {alloc.id[:8]}.'
-        for alloc in finishing[:_NAMED_MAX]
-    ]
-    if len(finishing) > _NAMED_MAX:
-        lines.append(f"`encamp job status {attempt.quoted_id}` lists the others.")
-    return replace(good, details=(*good.details, *lines), finishing=tuple(alloc.id for alloc in finishing))
 
 
 def _is_handing_over(attempt: Attempt, since_ns: int) -> bool:

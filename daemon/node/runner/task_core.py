@@ -18,7 +18,7 @@ import msgspec
 from daemon.model.enums import TaskStateName
 from daemon.model.errors import InvariantBroken
 from daemon.model.monitoring.condition import Crash
-from daemon.model.tasks import EventType, TaskEvent
+from daemon.model.tasks import TaskEvent
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.effects import (
@@ -75,11 +75,9 @@ class TaskCore:
     @property
     def was_killed_for_pause(self) -> bool:
         """Whether it is paused, and did not end in time."""
-        ends = [event for event in self.record.state.events if event.type == EventType.TERMINATED]
-        if self.record.paused is None or not ends or self.spec.kill_signal == SIGKILL.name:
+        if self.record.paused is None or self.spec.kill_signal == SIGKILL.name:
             return False
-        # container engines report a signal as an exit code
-        return ends[-1].signal == SIGKILL or ends[-1].exit_code == 128 + SIGKILL
+        return self.record.state.ended_by_sigkill
 
     @property
     def kept(self) -> TaskHandle | None:
