@@ -236,7 +236,7 @@ def _report_success(
             other = session.call(VOLUME_GET, id=name, namespace=latest.volume.namespace)
             own = other.volume.operation
             if own is not None and own.id == operation.id and other.volume.id not in vacant:
-                session.console.progress(_result(other, own, node)[:1])
+                session.console.progress(_result(other, own, node_label(session, other.volume.node_id))[:1])
     if operation.kind == BACKUP:
         _report_retention(session, initial, latest)
     elif initial.companions:
