@@ -67,6 +67,7 @@ RARE_KEYS = [
     one("x-encamp: {cron: '@daily', time_zone: Asia/Tokyo}"),
     one("", "x-encamp: {backup: {target: a, cron: '0 4 * * *', time_zone: Europe/Paris, keep: {last: 1}}}"),
     one("", "x-encamp: {backup: {target: a, rehearse: '0 5 * * 0', stop_tasks: true}}"),
+    one("", "x-encamp: {backup: {target: a, max_freeze: 20s}}"),
     one(f"build: {dict.fromkeys(IGNORED_IN_BUILD.split(), 1)}"),
     "include: [{path: a.yaml, env_file: e, project_directory: d}]\n"
     "--- a.yaml\nservices: {a: {image: $A, env_file: e}}\n--- e\nA=1\n--- d/e\nB=1\n",
