@@ -50,7 +50,9 @@ def running_workers(state: State, records: Sequence[DynamicVolume]) -> Iterator[
             for group in job.task_groups
             if any(_works_on(state, job, group, volume) for volume in volumes)
         }
-        for alloc in state.allocs_by_job(*job.key) if workers else ():
+        if not workers:
+            continue
+        for alloc in state.allocs_by_job(*job.key):
             is_known_to_run = not alloc.client_terminal and alloc.client_status is not ClientStatus.UNKNOWN
             if alloc.task_group in workers and is_known_to_run:
                 yield job, alloc

@@ -47,7 +47,7 @@ def first_at_shutdown(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
 def paused_with(
     paused: Sequence[AllocRunner], others: Sequence[AllocRunner], *, is_move: bool
 ) -> list[AllocRunner]:
-    """Those of their colocated services that must not run on without the paused ones.
+    """The colocated allocations that must not run on without the paused ones.
 
     After a move, these never return to this node, and work that needs them could not be finished. Otherwise it
     concerns only the services that nothing would restart if they exited.

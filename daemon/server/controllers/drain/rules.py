@@ -104,7 +104,8 @@ def _check_node(state: State, node: Node, is_overdue: bool, paced: Paced, result
     plugins = _needed_plugins(state, node, live, now_ns)
     live = [alloc for alloc in live if alloc.id not in plugins]
     workers = _slow_workers_at_shutdown(state, node, live)
-    for alloc in workers if is_overdue else _kept_by_data(state, workers, now_ns):
+    to_stop = workers if is_overdue else _kept_by_data(state, workers, now_ns)
+    for alloc in to_stop:
         if not (alloc.terminal or alloc.desired_transition.stops_now):
             result.mark(alloc, STOP_NOW)
     if is_overdue and workers:
