@@ -56,8 +56,12 @@ def has_restarted(alloc: Allocation, grant: Grant, task: str) -> bool:
         return False
     if task in alloc.task_states:
         return not alloc.task_states[task].waits_for_restart
+    waiting = (name for name, state in alloc.task_states.items() if state.waits_for_restart)
+    return all(_has_crashed_since(alloc, name, grant.time_ns) for name in waiting)
+
+
+def _has_crashed_since(alloc: Allocation, task: str, time_ns: int) -> bool:
+    """Whether the task has had its attempt. After an earlier crash, the restart has yet to start it."""
     crash = alloc.crash
-    crashed_task = crash.task if crash is not None and not crash.restarted_at_ns else ""
-    return not any(
-        state.waits_for_restart and name != crashed_task for name, state in alloc.task_states.items()
-    )
+    is_down = crash is not None and crash.task == task and not crash.restarted_at_ns
+    return is_down and alloc.task_states[task].last_restart_ns > time_ns

@@ -629,7 +629,7 @@ def tasks_to_restart(tasks: Iterable[TaskCore], wanted: i.RestartTasks) -> tuple
     def is_meant(task: TaskCore) -> bool:
         record = task.record
         is_over = record.phase in (Phase.WAITING, Phase.DEAD) or record.after == After.DEAD
-        is_spared = task.spec.role in SIDECARS and not wanted.with_sidecars
+        is_spared = task.spec.role in SIDECARS and not wanted.with_sidecars and not task.is_in_backoff
         if task.spec.role == Role.POSTSTOP:
             return False
         return wanted.all_tasks or not (is_over or is_spared)

@@ -44,7 +44,7 @@ from daemon.node.runner.hooks.alloc_setup import AllocSetupHook
 from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.runner.hooks.services import ServiceHook
 from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
-from daemon.node.runner.specs import SIDECARS, AllocSpec, Role, alloc_spec, writes_volumes
+from daemon.node.runner.specs import AllocSpec, Role, alloc_spec, writes_volumes
 from daemon.node.runner.status import changes_to_log, client_update
 from daemon.node.runner.task_runner import TaskRunner
 from daemon.node.runner.taskconfig import Placed
@@ -579,16 +579,10 @@ class AllocRunner:
             )
         if self.placed.job.run is not None:
             raise Conflict(f"allocation {self.alloc_id} belongs to a run, which is never repeated")
-        is_in_backoff = task in self.core.tasks and self.core.tasks[task].record.phase == Phase.BACKOFF
+        is_in_backoff = task in self.core.tasks and self.core.tasks[task].is_in_backoff
         if task and not is_in_backoff:
             self.running(task)  # raises unless it runs
         self.post(i.RestartTasks(reason=reason, task=task, all_tasks=all_tasks, is_staggered=True))
-        if task or all_tasks:
-            return
-        # a sidecar is spared because it runs, which one in its restart delay does not
-        for name, core in self.core.tasks.items():
-            if core.spec.role in SIDECARS and core.record.phase is Phase.BACKOFF:
-                self.post(i.RestartTasks(reason=reason, task=name, is_staggered=True))
 
     def rehearse_action(self) -> ActionProgress:
         """Start the action of its rehearsal, unless that has happened, and say how far it is. Raises: Conflict."""

@@ -217,7 +217,7 @@ class Stop(Input, frozen=True, kw_only=True):
 
 
 class RestartTasks(Input, frozen=True, kw_only=True):
-    """A user requests a restart in place: of one task, of all running tasks except sidecars (""), or of all tasks."""
+    """A user requests a restart in place: of one task, of all but ended tasks and running sidecars (""), or of all."""
 
     reason: str
     stop_reason: StopReason = StopReason.RESTART

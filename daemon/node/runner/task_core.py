@@ -73,6 +73,11 @@ class TaskCore:
         return self.record.phase == Phase.RUNNING and not self._predates_boot
 
     @property
+    def is_in_backoff(self) -> bool:
+        """True during its restart delay, which begins while the ended attempt is still being removed."""
+        return self.record.phase == Phase.BACKOFF or self.record.after == After.BACKOFF
+
+    @property
     def was_killed_for_pause(self) -> bool:
         """Whether it is paused, and did not end in time."""
         if self.record.paused is None or self.spec.kill_signal == SIGKILL.name:
