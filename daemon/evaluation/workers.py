@@ -316,5 +316,8 @@ class WorkerProcesses:
         """Kill all workers and wait for their end. Idempotent."""
         self._owner = None
         await self._scope.close()
+        # killed already, but the wait for them was cancelled
+        while self._processes:
+            await self._processes.popitem()[1].wait()
         self._opened.close()
         self._pump = None

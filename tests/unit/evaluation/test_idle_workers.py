@@ -1,6 +1,9 @@
 """The process of an idle worker ends, and the next evaluation gets a new one."""
 
+import asyncio
+from asyncio.subprocess import Process
 from collections.abc import AsyncIterator
+from signal import SIGKILL
 
 import pytest
 
@@ -35,3 +38,20 @@ async def test_a_worker_that_is_killed_while_it_has_no_process_is_replaced(kit: 
     assert (await kit.settled(registered.eval_id)).placed
     pool = kit.server.leader.evaluation.pool
     await kit.until("its successor", lambda: list(pool.workers) == ["worker-2"])
+
+
+async def test_closing_waits_for_an_idle_process_that_is_just_ending(monkeypatch: pytest.MonkeyPatch) -> None:
+    loop = asyncio.get_running_loop()
+    ending: asyncio.Future[Process] = loop.create_future()
+
+    def kill_slowly(process: Process) -> None:
+        ending.set_result(process)
+        loop.call_later(0.05, process.send_signal, SIGKILL)
+
+    monkeypatch.setattr(workers, "IDLE_S", 0.1)
+    monkeypatch.setattr(Process, "kill", kill_slowly)
+    processes = workers.WorkerProcesses(1)
+    await processes.start()
+    process = await ending
+    await processes.close()
+    assert process.returncode == -SIGKILL
