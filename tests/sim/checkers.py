@@ -230,7 +230,8 @@ class Checkers:
             memory_mb = sum(size_of(alloc)["memory"] for alloc in live)
             room = node.node_resources
             # a block may name nodes whose rows were left out
-            if not _takes_work(node) and any(alloc.create_index == changes.index for alloc in live):
+            new = (alloc for alloc in live if alloc.create_index == changes.index)
+            if not all(_takes_work(node) or _stays_with_data(state, node, alloc) for alloc in new):
                 self.world.violated(
                     f"entry {changes.index}: new work for node {node.name}, which is not ready"
                 )
@@ -269,6 +270,16 @@ def _takes_work(node):
     if node.status != "ready" or node.scheduling_eligibility != "eligible":
         return False
     return not (node.restart or node.drain_strategy or node.quarantined or node.disk_problem)
+
+
+def _stays_with_data(state, node, alloc):
+    """An operator has closed the node, but the job has run there, and has data there."""
+    if node.status != "ready" or node.restart or node.quarantined or node.disk_problem:
+        return False
+    job = state.job(alloc.namespace, alloc.job_id)
+    places = (*state.volumes.bindings(*job.key), *state.volumes.of_job(job))
+    earlier = (each for each in state.allocs_by_job(*job.key) if each.create_index < alloc.create_index)
+    return all(any(each.node_id == node.id for each in found) for found in (places, earlier))
 
 
 def _begins(old, new):
