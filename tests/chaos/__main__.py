@@ -76,9 +76,8 @@ def main() -> int:
 
 def _fetch_for_recipes(rounds: list[str], cache: Path) -> None:
     """What needs the network, which the sandbox lacks. Raises: Failure."""
-    if {"all", "first-deploy", "ship", "ship-and-lose", "week", "spread", "self-hosting", "busy-app"} & {
-        *rounds
-    }:
+    with_python = "all first-deploy ship ship-and-lose week spread self-hosting busy-app busy-releases"
+    if not rounds or {*with_python.split()} & {*rounds}:
         django_images.download_wheels(cache)
     if {"all", "self-hosting"} & {*rounds}:
         self_hosting.install_compose(cache)

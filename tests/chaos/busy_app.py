@@ -1,4 +1,4 @@
-"""The round `busy-app`: releases and backups of stack/tickets, while it has visitors, a WebSocket and a long job."""
+"""Releases and backups of stack/tickets, while it has visitors, a WebSocket and a long job."""
 
 import http.client
 import json
@@ -22,7 +22,7 @@ from tests.support.meanwhile import Meanwhile
 
 JOB = "tickets"
 _HOST = f"{JOB}.example.com"
-_RELEASES, _BACKUP_AFTER = 10, (3, 6, 9)
+_RELEASES_PER_BACKUP = 3
 _LONG_JOB_S = 300
 _WAIT_MAX_S = 15
 #: longer than the ingress holds a request.
@@ -100,7 +100,11 @@ class Chat(Meanwhile):
                         websocket.recv(1)
 
 
-def busy_app(cluster: Cluster) -> None:
+def busy_releases(cluster: Cluster) -> None:
+    busy_app(cluster, releases=3, long_job_s=60)
+
+
+def busy_app(cluster: Cluster, releases: int = 10, long_job_s: float = _LONG_JOB_S) -> None:
     operation = cluster.operation("busy-app", explains=alerts.of_failed_work(JOB))
     with operation, Laptop.of(cluster) as laptop, registry_for(*cluster.machines, laptop):
         _prepare(cluster, laptop)
@@ -109,9 +113,9 @@ def busy_app(cluster: Cluster) -> None:
             _release(laptop, "0")
             visitors = Visitors(cluster)
             retry(lambda: [visitors.ask("GET", "/") for _ in cluster.machines], 60)
-            visitors.order("long", _LONG_JOB_S)
+            visitors.order("long", long_job_s)
             with visitors, Chat(visitors) as chat:
-                _work(cluster, laptop, visitors, chat)
+                _work(cluster, laptop, visitors, chat, releases)
             _judge(cluster, visitors)
         finally:
             clean_up(cluster, JOB)
@@ -131,13 +135,13 @@ def _release(laptop: Laptop, version: str) -> None:
     laptop.shell(f"cd {JOB} && encamp deploy -var REGISTRY={REGISTRY} 2>&1")
 
 
-def _work(cluster: Cluster, laptop: Laptop, visitors: Visitors, chat: Chat) -> None:
-    for number in range(1, _RELEASES + 1):
+def _work(cluster: Cluster, laptop: Laptop, visitors: Visitors, chat: Chat, releases: int) -> None:
+    for number in range(1, releases + 1):
         cluster.timeline.remark(f"{JOB}: release {number}")
         _release(laptop, str(number))
         if visitors.ask("GET", "/") != str(number):
             raise Failure(f"the release {number} does not serve")
-        if number in _BACKUP_AFTER:
+        if number % _RELEASES_PER_BACKUP == 0:
             opened = chat.opened
             laptop.shell(f"encamp volume backup -job {JOB}")
             if chat.opened != opened or not opened:
@@ -146,7 +150,7 @@ def _work(cluster: Cluster, laptop: Laptop, visitors: Visitors, chat: Chat) -> N
     with suppress(Refusal):
         _release(laptop, "crash")
         raise Failure("`encamp deploy` of a release that crashes exited with 0")
-    if visitors.ask("GET", "/") != str(_RELEASES):
+    if visitors.ask("GET", "/") != str(releases):
         raise Failure("the release that crashes was not rolled back")
 
 

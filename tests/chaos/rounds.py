@@ -4,7 +4,7 @@ import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from itertools import combinations
+from itertools import combinations, count
 from typing import NamedTuple
 
 from tests.chaos import (
@@ -91,7 +91,8 @@ RECIPES = {
     # last, because a spare machine would lack the new installation
     **_actions(_EVERYTHING, upgrading.upgrade),
 }
-ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | _actions("", operations.quiet)
+BUSY = _actions(_EVERYTHING, busy_app.busy_releases)
+ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | BUSY | _actions("", operations.quiet)
 
 
 @dataclass(frozen=True)
@@ -128,10 +129,13 @@ def _can_overlap(first: str, second: str) -> bool:
 def random_rounds(seed: int, *, with_backups: bool = False) -> Iterator[Round]:
     """Half of them begin with an operation, and four in ten have an operation beside the first action.
 
+    Now and then, the busy project comes between them.
     `with_backups`: a backup runs before each of them, and beside each that allows it.
     """
     source = random.Random(seed)
-    while True:
+    for number in count(1):
+        if number % 12 == 6:
+            yield Round(tuple(BUSY))
         kind = source.choice([OPERATIONS, OPERATIONS, FAULTS, SIGNALS])
         actions = [source.choice(list(kind))]
         if source.random() < 0.4:
