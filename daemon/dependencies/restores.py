@@ -6,11 +6,12 @@ id may stand for another. So workers finish before the volume's users stop, and 
 
 from collections.abc import Iterator, Sequence
 
+from daemon.dependencies.stand_ins import first_shift
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.releases.stop_order import is_worker, needs
-from daemon.model.storage.volume import RESTORE, DynamicVolume, Step
+from daemon.model.storage.volume import MOVE, RESTORE, DynamicVolume, Step
 from daemon.state.state import State
 
 _BEFORE_SWITCH = (Step.WAIT, Step.STOP, Step.SWAP)
@@ -42,6 +43,11 @@ def awaited_restore(state: State, job: Job, group: TaskGroup) -> DynamicVolume |
 
 def running_workers(state: State, records: Sequence[DynamicVolume]) -> Iterator[tuple[Job, Allocation]]:
     """The allocations that must end before the operation of these records stops anything."""
+    for copy in records:
+        if copy.copy_of and copy.operation is not None and copy.operation.kind == MOVE:
+            leaving = state.volumes.users(records, leaving=True)
+            yield from first_shift(state, (each for each in leaving if each.create_index < copy.create_index))
+            return
     volumes = [record for record in records if _is_being_replaced(state, record)]
     keys = {(user.namespace, user.job_id) for user in state.volumes.users(volumes, leaving=False)}
     for job in filter(None, (state.job(*key) for key in sorted(keys))):

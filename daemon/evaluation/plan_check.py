@@ -75,6 +75,8 @@ class _Checker:
         self.fleet = tracker.fleet
         self.capacity = PlanCapacity(self.fleet, plan, alloc_of)
         self.epochs = plan.node_epochs
+        #: they take this plan's placements, unless their epochs have changed.
+        self.home_rows = [self.fleet.row_of.get(node_id, -1) for node_id in plan.closed_homes]
         self.rejected: dict[str, str] = {}
         self.moved_ports = False
         #: the last block; no check needs the room after it.
@@ -136,7 +138,10 @@ class _Checker:
         fleet = self.fleet
         safe = np.maximum(rows, 0)
         epochs = np.array(block.node_epochs, dtype=np.int64)
-        good = (rows >= 0) & fleet.alive[safe] & (fleet.state[safe] == READY) & (fleet.epochs[safe] == epochs)
+        is_open = fleet.state[safe] == READY
+        if self.home_rows:
+            is_open |= np.isin(rows, self.home_rows)
+        good = (rows >= 0) & fleet.alive[safe] & is_open & (fleet.epochs[safe] == epochs)
         fitting = self.capacity.fitting(safe, ask)
         allowed: Ints = np.where(good, np.minimum(wanted, fitting), 0)
         return allowed
@@ -168,7 +173,7 @@ class _Checker:
         fleet = self.fleet
         if row < 0 or not fleet.alive[row]:
             return "is gone"
-        if fleet.state[row] != READY:
+        if fleet.state[row] != READY and row not in self.home_rows:
             return f"is {STATE_WORDS[int(fleet.state[row])]} and accepts no new allocations"
         if int(fleet.epochs[row]) != epoch:
             return f"has changed since the plan was made (epoch {epoch}, now {int(fleet.epochs[row])})"

@@ -14,6 +14,7 @@ from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.scheduling.plan import EvalInput, NodeView
 from daemon.model.scheduling.quota import charge_of
 from daemon.state.job_versions import newest_stable
+from daemon.state.kept_by_data import closed_homes
 from daemon.state.state import State
 
 _BATCH = (JobType.BATCH, JobType.SYSBATCH)
@@ -44,6 +45,8 @@ def eval_input(
     if allocs is None:
         allocs = tuple(state.allocs_by_job(namespace, job_id, brief=not _compares_starts(job)))
     deployment = state.latest_deployment(namespace, job_id)
+    newest = planned or job
+    homes = closed_homes(state, newest, allocs, now_ns) if newest is not None and not is_batch else {}
     if allocs and not is_batch:
         is_unfinished = deployment is not None and deployment.status != DeploymentStatus.SUCCESSFUL
         has_disks = job is not None and any(group.ephemeral_disk.is_inherited for group in job.task_groups)
@@ -80,6 +83,7 @@ def eval_input(
         csi=state.volumes.csi.view(*users) if users else None,
         reserved=reserved,
         home=state.home_of_run(job, now_ns) if job is not None else None,
+        closed_homes=homes,
         quota=quota,
         forbidden_pools=scopes.forbidden_pools(namespace),
         config=scopes.config_for(job.node_pool) if job is not None else state.scheduler_config,

@@ -377,6 +377,21 @@ class Node(Wire, frozen=True, kw_only=True):
             and self.scheduling_eligibility == Eligibility.ELIGIBLE
         )
 
+    @property
+    def is_leaving(self) -> bool:
+        """True when its last drain is that of a shutdown."""
+        return self.last_drain is not None and LEAVE_MARK in self.last_drain.meta
+
+    def takes_only_successors(self, now_ns: int) -> bool:
+        """True when an operator has closed it for new work, but what cannot leave it is to go on."""
+        if self.scheduling_eligibility == Eligibility.ELIGIBLE or self.status != NodeStatus.READY:
+            return False
+        if self.awaits_agent or self.quarantined or self.disk_problem:
+            return False
+        if self.drain_strategy is None:
+            return not self.is_drained
+        return not (self.is_leaving or self.drain_strategy.overdue(now_ns))
+
 
 class RemovedNode(Wire, frozen=True, kw_only=True):
     """A node that an operator has removed for good. `server_id`: of the server in the same agent."""

@@ -1,8 +1,8 @@
 """Chooses the one node of a job with `colocate`, which is also that of its runs. Pure.
 
 Theory: the job stays where its allocations are, even if that node is full or ineligible. It leaves only a node that is
-lost or drained. A new node must suit every group and have room for all of them, although their dependencies may hold
-most of them back for now. Nothing reserves that room meanwhile.
+lost, or that a drain lets it leave. A new node must suit every group and have room for all of them, although their
+dependencies may hold most of them back for now. Nothing reserves that room meanwhile.
 """
 
 from collections.abc import Callable
@@ -122,6 +122,7 @@ def _current(plan: PlanContext) -> int:
         node_ids += [alloc.node_id for alloc in allocs]
     for node_id in node_ids:
         row = plan.working.row(node_id)
-        if row >= 0 and STATE_WORDS[int(plan.fleet.state[row])] not in _LEFT:
+        is_home = any(node_id in homes for homes in plan.input.closed_homes.values())
+        if row >= 0 and (is_home or STATE_WORDS[int(plan.fleet.state[row])] not in _LEFT):
             return row
     return -1

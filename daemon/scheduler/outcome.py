@@ -117,6 +117,7 @@ class Outcome(msgspec.Struct):
             blocks=tuple(self.blocks),
             allocs=tuple(self.allocs),
             node_epochs={node: int(epochs[row_of[node]]) for node in nodes},
+            closed_homes=tuple(sorted(set().union(*self.input.closed_homes.values()))),
             stops=tuple(self.stops),
             in_place=tuple(self.in_place),
             marks=tuple(self.marks),

@@ -85,6 +85,16 @@ class Placer:
         plan = self.plan
         return Placer(plan.input, job, plan.fleet, plan.ids, plan.working, self.preemption)
 
+    def _location_of(self, group: TaskGroup) -> list[Check]:
+        """The location checks, which the group's closed homes pass as if they were ready."""
+        homes = self.plan.input.closed_homes.get(group.name)
+        if not homes:
+            return self.location
+        *places, state = self.location
+        mask = state.mask.copy()
+        mask[[row for row in map(self.plan.working.row, homes) if row >= 0]] = True
+        return [*places, Check(state.kind, state.reason, mask)]
+
     def feasibility(self, group: TaskGroup) -> list[Check]:
         """The checks that the group makes on nodes, evaluated once."""
         checks = self._checks.get(group.name)
@@ -136,13 +146,14 @@ class Placer:
         `only`: consider only these rows. `besides`: additional checks.
         """
         job, fleet, working = self.plan.job, self.plan.fleet, self.plan.working
+        location = self._location_of(group)
         found: Suited | None = None
-        if only is None and not besides and not may_be_bound(group):
+        if only is None and not besides and not may_be_bound(group) and location is self.location:
             found = suited(job, group, fleet)
             checks, mask, rows = found.checks, found.mask, found.rows
         else:
             checks = [*self.feasibility(group), *besides]
-            mask = conjunction(fleet, (*self.location, *checks))
+            mask = conjunction(fleet, (*location, *checks))
             if only is not None:
                 mask = mask & only
             rows = rows_of(fleet, mask)
@@ -161,7 +172,7 @@ class Placer:
             units=unit_ask(group),
         )
         forbidden = self.plan.input.forbidden_pools
-        return GroupView(job, group.name, fleet, self.location, checks, ranker, only, found, forbidden)
+        return GroupView(job, group.name, fleet, location, checks, ranker, only, found, forbidden)
 
     def at(
         self, group: TaskGroup, ranker: Ranker, metric: AllocMetric, placed: Placed | None = None

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.node import LEAVE_MARK
+from daemon.model.node import LEAVE_MARK, PATCH_MARK
 from daemon.model.policies import SECOND
 from daemon.model.storage.backup_policy import BackupPolicy
 from tests.sim.compose.developer import USUAL_S, Developer
@@ -172,16 +172,16 @@ def test_a_restart_starts_the_next_worker_at_once(is_spread):
     tell(story, is_spread=is_spread)
 
 
-def test_a_worker_on_an_ineligible_node_restarts_in_place():
+def test_a_restart_on_an_ineligible_node_starts_the_next_worker_at_once():
     async def story(user):
-        [worker] = user.containers("worker")
+        worker = user.occupy_worker()
         node_id = user.node_of_task(worker).identity.node_id
         await user.call(
             api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=node_id, eligibility="ineligible")
         )
         await user.restart(SimpleNamespace(name=NAME), USUAL_S, group="worker")
-        [successor] = user.containers("worker")
-        assert successor is not worker and successor.responds
+        [successor] = [task for task in user.containers("worker") if task is not worker]
+        assert worker.is_running and successor.responds
 
     tell(story)
 
@@ -237,20 +237,57 @@ def test_a_release_says_that_it_has_killed_a_worker():
     tell(story, stop_grace_period_s=10)
 
 
-def test_a_rollback_that_a_drain_holds_up_is_not_reported_as_done():
+@pytest.mark.parametrize("is_spread", [False, True])
+@pytest.mark.parametrize("is_draining", [False, True])
+def test_a_closed_node_takes_the_release_and_the_rollback_of_what_its_data_keeps_there(
+    is_draining, is_spread
+):
     async def story(user):
-        async def alerts():
-            return str((await user.call(api.ALERT_LIST, api.ALERT_LIST.request())).alerts)
-
-        await user.ship(web=Program(run_s=40, exit_code=1))
-        await user.expect("successful", USUAL_S)
-        node_id = user.node_of_task(user.containers("db")[0]).identity.node_id
+        node_id = user.node_of_task(user.containers("web")[0]).identity.node_id
+        drain = api.NodeDrainRequest(node_id=node_id, drain_spec=api.DrainSpec())
         with user.timeline.during("drain", NAME):
-            await user.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=node_id, drain_spec=api.DrainSpec()))
+            if is_draining:
+                [warning, *_] = (await user.call(api.NODE_DRAIN, drain)).warnings
+                assert NAME in warning and "-move-volumes" in warning
+            else:
+                request = api.NodeEligibilityRequest(node_id=node_id, eligibility="ineligible")
+                await user.call(api.NODE_ELIGIBILITY, request)
+            await asyncio.sleep(USUAL_S)
+            await user.ship()
+            await user.expect("successful", USUAL_S)
+            await asyncio.sleep(10 * USUAL_S)
+            await user.ship(web=Program(run_s=40, exit_code=1))
+            await asyncio.sleep(3 * USUAL_S)
+            assert await user.status() == "failed"
+            assert [release_of(task) for task in user.checker.reached()] == [1]
+            await user.call(api.NODE_DRAIN, replace(drain, drain_spec=api.DrainSpec(deadline_ns=-1)))
             await asyncio.sleep(2 * USUAL_S)
-            assert "node drain -disable" in await alerts() and "was reverted" not in await alerts()
-            await user.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=node_id, mark_eligible=True))
-            await user.expect_running(0, despite_upheaval=True)
-        assert "was reverted" in await alerts()
+            await user.ship()
+            await asyncio.sleep(USUAL_S)
+            assert not user.containers("web")
 
-    tell(story, has_uploads=True, failure_action="rollback")
+    tell(story, is_spread=is_spread, has_uploads=True, failure_action="rollback")
+
+
+@pytest.mark.parametrize(
+    ("spec", "meta"), [({"move_volumes": True}, {}), ({}, {PATCH_MARK: "true"})], ids=["move", "patch"]
+)
+def test_a_stand_in_takes_the_jobs_while_a_worker_that_data_keeps_is_finishing(spec, meta):
+    async def story(user):
+        worker = user.occupy_worker()
+        node_id = user.node_of_task(worker).identity.node_id
+        with user.timeline.during("drain", NAME):
+            request = api.NodeDrainRequest(node_id=node_id, drain_spec=api.DrainSpec(**spec), meta=meta)
+            await user.call(api.NODE_DRAIN, request)
+            await asyncio.sleep(30)
+            [stand_in] = [task for task in user.containers("worker") if task.signalled_s is None]
+            assert stand_in is not worker
+            while worker.is_running:
+                assert stand_in.signalled_s is None and user.longest_gap_s < GAP_MAX_S
+                await asyncio.sleep(5)
+            await asyncio.sleep(USUAL_S)
+        assert worker.ended_s >= worker.works_until_s
+        [last] = user.containers("worker")
+        assert (last.machine is worker.machine) == bool(meta)
+
+    tell(story, has_uploads=True)

@@ -83,6 +83,8 @@ class Plan(Wire, frozen=True, kw_only=True):
     allocs: tuple[Allocation, ...] = ()
     #: node id -> epoch, for `allocs` (blocks have their own).
     node_epochs: dict[str, int] = {}
+    #: the nodes of `EvalInput.closed_homes`.
+    closed_homes: tuple[str, ...] = ()
     stops: tuple[AllocStop, ...] = ()
     in_place: tuple[InPlaceUpdate, ...] = ()
     marks: tuple[AllocMark, ...] = ()
@@ -197,6 +199,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     quota: QuotaView | None = None
     #: for a run of a colocated job; None: any node will do.
     home: Home | None = None
+    #: by group: the draining or ineligible nodes that take it, because its data keeps it there.
+    closed_homes: dict[str, tuple[str, ...]] = {}
     #: the groups whose `depends_on` is not met.
     holds: dict[str, Hold] = {}
     #: by group, where instances may have to stop: their availability, by the rules of `update` and of `migrate`.

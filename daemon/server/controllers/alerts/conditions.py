@@ -10,12 +10,11 @@ from daemon.health.batch import START_NS, overdue_launch
 from daemon.health.deadlines import Deadlines
 from daemon.health.job_health import Assessment, reverted_deployment, stuck_launch
 from daemon.health.migrations import Migration, running_migrations
-from daemon.model.enums import DeploymentStatus, Eligibility, JobHealth, JobPhase
+from daemon.model.enums import DeploymentStatus, JobHealth, JobPhase
 from daemon.model.job import Job
 from daemon.model.monitoring.alert import Alert
 from daemon.model.monitoring.fault import Isolate, Subject, unisolated
 from daemon.model.monitoring.severity import Severity
-from daemon.model.node import Node
 from daemon.model.policies import MINUTE
 from daemon.model.releases.deployment import Deployment
 from daemon.model.releases.migrations import LONG_MIGRATION_NS
@@ -26,7 +25,6 @@ from daemon.model.security.variable import APPLY_RECORDS
 from daemon.model.storage.kept_data import choices
 from daemon.server.controllers.disruptions.waits import Waits
 from daemon.server.why.reasons import current_deployment, is_behind
-from daemon.state.kept_by_data import is_kept_by_data
 from daemon.state.state import State
 from plugins.sizes import size
 
@@ -147,25 +145,7 @@ def _of_job(state: State, job: Job, assessment: Assessment) -> Iterator[Alert]:
     elif job.reverts_to >= 0 and (failed := reverted_deployment(state, job)) is not None:
         text = f"{{}} was reverted to version {job.reverts_to}, because version {failed.job_version} failed"
         at_ns = state.calendar.day_ns(failed.modify_time_ns)
-        if (node := _closed_home(state, job, failed.job_version)) is not None:
-            text = (
-                f"version {failed.job_version} of {{}} has failed, and still runs, because the node with its data "
-                "takes no new allocation"
-            )
-            remedy = f"`encamp node drain -disable {node.id[:8]}` lets version {job.reverts_to} return."
-            yield about_job(job.key, "deployment/{}", text, since_ns=at_ns, critical=True, details=(remedy,))
-        else:
-            yield about_job(job.key, "deployment/{}", text, since_ns=at_ns, event_ns=at_ns)
-
-
-def _closed_home(state: State, job: Job, version: int) -> Node | None:
-    """A draining or ineligible node on which data keeps an instance of that version."""
-    for alloc in state.allocs_by_job(*job.key, brief=True):
-        node = state.node(alloc.node_id) if alloc.job_version == version and not alloc.terminal else None
-        is_closed = node is not None and node.scheduling_eligibility != Eligibility.ELIGIBLE
-        if is_closed and is_kept_by_data(state, job, alloc):
-            return node
-    return None
+        yield about_job(job.key, "deployment/{}", text, since_ns=at_ns, event_ns=at_ns)
 
 
 def _is_only_about_deployment(state: State, job: Job, assessment: Assessment) -> bool:

@@ -3,7 +3,9 @@
 from collections import Counter
 from collections.abc import Callable, Iterator
 
+from daemon.api.nodes import DrainSpec
 from daemon.jobspec.updates import is_destructive
+from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.monitoring.health import migrate_rules
@@ -11,7 +13,9 @@ from daemon.model.networking.route_changes import handover_obstacle, successor_g
 from daemon.model.policies import START_FIRST, UpdateStrategy
 from daemon.model.releases.start_order import overlap_obstacle, starts_first
 from daemon.model.storage.local_data import has_local_data
+from daemon.model.wording import some_names
 from daemon.server.submission import Submission
+from daemon.state.kept_by_data import needs_its_node
 from daemon.state.state import State
 
 #: groups that the warning about a drain names.
@@ -78,16 +82,24 @@ def _update_outage(group: TaskGroup, old: TaskGroup) -> str:
 
 
 def drain_outages(
-    state: State, node_id: str, may_see: Callable[[str], bool], *, is_forced: bool
+    state: State, node_id: str, may_see: Callable[[str], bool], drain: DrainSpec
 ) -> Iterator[str]:
-    """The groups that lose all their instances at once when this node is drained. `may_see` takes a namespace."""
-    live = (alloc for alloc in state.allocs_by_node(node_id) if not alloc.terminal)
-    counts = Counter((alloc.namespace, alloc.job_id, alloc.task_group) for alloc in live)
+    """The jobs that cannot leave, and the groups that lose all instances at once. `may_see` takes a namespace."""
+    is_forced = drain.deadline_ns < 0
+    live = [
+        alloc for alloc in state.allocs_by_node(node_id) if not alloc.terminal and may_see(alloc.namespace)
+    ]
+    kept = [] if is_forced or drain.move_volumes else [alloc for alloc in live if _needs_node(state, alloc)]
+    if kept:
+        fate = "run here until the deadline, and then stop" if drain.deadline_ns else "keep the drain open"
+        job_ids = some_names(sorted({alloc.job_id for alloc in kept}))
+        yield f"the data of these jobs is on this node, so they {fate}: {job_ids}. Volumes move only with -move-volumes"
+    counts = Counter((alloc.namespace, alloc.job_id, alloc.task_group) for alloc in live if alloc not in kept)
     names = []
     for (namespace, job_id, name), count in sorted(counts.items()):
         job = state.job(namespace, job_id)
         group = job.group(name) if job is not None and job.type is JobType.SERVICE else None
-        if group is None or group.once or count < group.count or not may_see(namespace):
+        if group is None or group.once or count < group.count:
             continue
         rules = migrate_rules(group)
         if is_forced or (rules.order != START_FIRST and rules.max_parallel >= group.count):
@@ -95,6 +107,11 @@ def drain_outages(
     if names:
         more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
         yield f"no instance of these groups will be available while they move: {', '.join(names[:_NAMED_MAX])}{more}"
+
+
+def _needs_node(state: State, alloc: Allocation) -> bool:
+    job = state.job(alloc.namespace, alloc.job_id)
+    return job is not None and job.type is JobType.SERVICE and needs_its_node(state, job, alloc)
 
 
 def warn_of_outages(submission: Submission) -> Iterator[str]:

@@ -26,6 +26,7 @@ from daemon.model.runs.job_kinds import is_system
 from daemon.model.scheduling.disruption import Availability, Grant
 from daemon.scheduler.reconcile import reschedule
 from daemon.server.controllers.disruptions.waits import restarting_agent
+from daemon.state.kept_by_data import has_closed_home
 from daemon.state.state import State
 
 
@@ -188,8 +189,8 @@ class Restart:
         if self.request.reschedule or group is None:
             return self.request.reschedule
         node = self.state.node(alloc.node_id)
-        if node is None or not node.ready:
-            return False  # data may tie its successor to this node, which takes no new allocation
+        if node is None or not (node.ready or has_closed_home(self.state, self.job, alloc, self.now_ns)):
+            return False  # no other node may suit its successor
         is_whole = not self.request.task or len(group.tasks) == 1
         return is_whole and is_slow_worker(self.job, group) and starts_while_stopping(group, group)
 

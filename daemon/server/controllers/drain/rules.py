@@ -5,6 +5,8 @@ and the time. It says which allocations to mark, and remembers nothing between t
 marked allocation, with the stop and the placement in one plan.
 
 - A service group moves as many at a time as its migrate block and the disruption budget allow, counted over all nodes.
+- What needs the node for its data is not marked, so it can still be updated there. In a patch, its slow workers get
+  stand-ins.
 - Batch work may finish until the deadline; then it is stopped for good. Before a shutdown, it follows `reschedule`.
 - A colocated job stays until its scheduled runs have finished. Its one-off runs end when it leaves.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
@@ -23,6 +25,7 @@ Not here: when to check (drain/controller.py); what follows for a group (daemon.
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
+from daemon.dependencies.stand_ins import first_shift
 from daemon.health.availability import Purpose, governing_version, group_availability
 from daemon.health.budget import Budget
 from daemon.model.alloc import STOP_NOW, Allocation, DesiredTransition
@@ -31,12 +34,12 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.monitoring.fault import Isolate, Subject, unisolated
 from daemon.model.monitoring.health import migrate_rules
-from daemon.model.node import LEAVE_MARK, Node
+from daemon.model.node import PATCH_MARK, Node
 from daemon.model.policies import START_FIRST
 from daemon.model.releases.stop_order import is_slow_worker
 from daemon.model.scheduling.disruption import Availability
 from daemon.scheduler.reconcile.reschedule import has_attempt
-from daemon.state.kept_by_data import is_kept_by_data
+from daemon.state.kept_by_data import is_kept_by_data, needs_its_node
 from daemon.state.state import State
 
 #: when a deadline has passed, deadlines that are this close are handled with it.
@@ -192,7 +195,7 @@ def _at_deadline(state: State, node: Node, alloc: Allocation, now_ns: int) -> De
     job = state.job(alloc.namespace, alloc.job_id)
     if job is None or job.type not in (JobType.BATCH, JobType.SYSBATCH):
         return MOVE
-    if not _shuts_down(node):
+    if not node.is_leaving:
         return END
     group = job.group(alloc.task_group)
     is_always_repeated = group is not None and group.repeats_cut_off_work
@@ -200,12 +203,8 @@ def _at_deadline(state: State, node: Node, alloc: Allocation, now_ns: int) -> De
     return DesiredTransition(migrate=True, reschedule=True, migrate_disable_placement=not may_run_again)
 
 
-def _shuts_down(node: Node) -> bool:
-    return node.last_drain is not None and LEAVE_MARK in node.last_drain.meta
-
-
 def _slow_workers_at_shutdown(state: State, node: Node, live: list[Allocation]) -> list[Allocation]:
-    if not _shuts_down(node) or node.lost or state.feature_level < DesiredTransition.newer["stops_now"]:
+    if not node.is_leaving or node.lost or state.feature_level < DesiredTransition.newer["stops_now"]:
         return []
     found = []
     for alloc in live:
@@ -227,11 +226,15 @@ def _drain_gradually(state: State, node: Node, live: list[Allocation], paced: Pa
     }
     for alloc in live:
         key = (alloc.namespace, alloc.job_id)
-        kind = _kind(state, alloc)
-        if kind == JobType.SERVICE:
+        job = state.job(*key)
+        if job is not None and job.type is JobType.SERVICE:
             result.concerned.add(key)
-            if not alloc.terminal and key not in staying:
+            if not (alloc.terminal or key in staying or needs_its_node(state, job, alloc)):
                 paced.setdefault((key, alloc.task_group), []).append(alloc)
+    if node.last_drain is not None and PATCH_MARK in node.last_drain.meta and not node.is_leaving:
+        earlier = [each for each in live if each.create_time_ns < node.drain_strategy.started_at_ns]
+        for _, alloc in first_shift(state, earlier):
+            _mark_once(alloc, STOP_NOW, result)
 
 
 def _colocated_runs(state: State, allocs: list[Allocation]) -> Iterator[tuple[Allocation, Job]]:
@@ -273,7 +276,7 @@ def _immovable_at_shutdown(state: State, node: Node, live: list[Allocation], now
 
     To wait for room for them would only delay the shutdown.
     """
-    if not _shuts_down(node):
+    if not node.is_leaving:
         return []
     found = _kept_by_data(state, live, now_ns)
     keys = {(alloc.namespace, alloc.job_id) for alloc in found}

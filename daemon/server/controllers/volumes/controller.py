@@ -238,11 +238,13 @@ class VolumeController(Controller):
         return True
 
     async def _stop_workers(self, volume: DynamicVolume) -> None:
-        """For a restore, whose step `wait` begins when they have ended."""
+        """For a move or a restore, whose step `wait` begins when they have ended."""
         context = self._context
+        assert volume.operation is not None
+        records = context.state.volumes.in_operation(volume.operation.id)
         workers = [
             (job, alloc)
-            for job, alloc in running_workers(context.state, [volume])
+            for job, alloc in running_workers(context.state, records)
             if not (alloc.terminal or alloc.desired_transition.stops_now)
         ]
         if not workers:

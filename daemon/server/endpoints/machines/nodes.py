@@ -126,9 +126,7 @@ class NodeEndpoints(Endpoints):
             if spec.move_volumes:
                 self._check_moves(node, spec, call)
             may_see = partial(call.rights.has, "read-job")
-            warnings = tuple(
-                drain_outages(self._context.state, node.id, may_see, is_forced=spec.deadline_ns < 0)
-            )
+            warnings = tuple(drain_outages(self._context.state, node.id, may_see, spec))
         elif request.mark_eligible:
             evaluations = evals.for_system_jobs(self._context, node)
         staying = marked_but_not_moved(self._context.state, node) if drain is None else ()

@@ -335,8 +335,7 @@ async def test_a_drain_does_not_advise_stopping_a_job_whose_volume_is_moving(sit
     await site.call(api.NODE_DRAIN, node_id=site.nodes["a"].id, drain_spec=api.DrainSpec(move_volumes=True))
     await site.perform(Step.COPY)
     await asyncio.sleep(3)
-    [wait] = (await site.kit.why("db")).waits
-    assert 'volume "pg" of its job moves' in wait and "alloc stop" not in wait
+    assert not (await site.kit.why("db")).waits
 
 
 @pytest.mark.parametrize(
