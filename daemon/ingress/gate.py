@@ -24,9 +24,9 @@ from daemon.model.networking.ingress import Frontend, Upstream
 from daemon.model.networking.maintenance import JobPages
 from plugins.private import private_directory
 
-#: requests are held during so many seconds of an absence, and so many at once: of one route, and of all. By default,
-#: a release that never responds has failed and is rolled back in that time.
-HOLD_S, HELD_MAX, _HELD_IN_ALL_MAX = 120.0, 1000, 5000
+#: requests are held during so many seconds of an absence, and so many at once: of one route, and of all. The servers
+#: end the wait when no instance is expected any more, so the time is only a bound: the default `healthy_deadline`.
+HOLD_S, HELD_MAX, _HELD_IN_ALL_MAX = 300.0, 1000, 5000
 #: Caddy passes on the client's headers, of which it accepts 1 MiB.
 HEAD_BYTES_MAX = 2 << 20
 #: held requests must not overflow the queue of an instance that has just started, which may have five places. So they

@@ -21,6 +21,7 @@ class SimProxy:
         self._pools = {}
         self._first_probes = ()
         self._departing = ()
+        self._awaited = ()
         #: its probes reach no instance.
         self.is_behind_firewall = False
         self.services = services
@@ -65,6 +66,7 @@ class SimProxy:
                 self._pools = table.pools
                 self._first_probes = table.first_probes
                 self._departing = table.departures
+                self._awaited = table.awaited
 
     def _released(self):
         return tuple(each.id for each in self._departing if not any(map(self._is_in_use, each.instances)))
@@ -112,6 +114,10 @@ class SimProxy:
             if frontend.route.host == host and path.startswith(frontend.route.path)
         ]
         return max(matching, key=lambda frontend: len(frontend.route.path), default=None)
+
+    def holds(self, host, path):
+        """Whether a request waits for an instance, unless the route has lacked one for too long."""
+        return not self.targets(host, path) and self.frontend(host, path).pool in self._awaited
 
     def targets(self, host, path):
         """The tasks that a request may be sent to: for each address, the last one that has listened there."""
