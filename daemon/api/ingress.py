@@ -200,12 +200,17 @@ class AwaitReleaseRequest(Query, frozen=True, kw_only=True):
     node_id: str
     secret_id: str
     alloc_id: str
+    #: instead, let it serve again during this call, which ends with its slow requests.
+    wants_overtime: bool = False
 
 
 class AwaitReleaseResponse(Answer, frozen=True, kw_only=True):
-    """`is_released`: no other instance serves its routes, and it has had its last request."""
+    """What the ingress nodes say about an allocation whose routes have no other instance."""
 
+    #: it has had its last request.
     is_released: bool = False
+    #: a slow request keeps the others waiting, so its node should ask for overtime.
+    needs_overtime: bool = False
 
 
 _MANAGE = InCluster("cluster:manage")

@@ -97,6 +97,9 @@ class Ingress:
         old = {frontend.pool: self._upstreams.pools.get(frontend.pool, ()) for frontend in self._frontends}
         self._upstreams.pools = old | table.pools
         self._upstreams.awaited = table.awaited
+        self._upstreams.in_overtime = {
+            instance for each in table.departures if each.has_overtime for instance in each.instances
+        }
         self._follow_with_gate()
         self._upstreams.sticky_pools = {
             frontend.pool for frontend in table.config.frontends if frontend.route.sticky
@@ -148,6 +151,7 @@ class Ingress:
             first_probes=self._first_probes.results,
             front_pages=self._first_probes.front_pages,
             released=tuple(sorted(self._departures.released)),
+            slow=tuple(sorted(self._departures.slow)),
             release=encamp.__version__,
         )
         if with_statistics:
@@ -258,8 +262,8 @@ class Ingress:
             if busy is not None:
                 pools = self._upstreams.pools
                 listed = [each for frontend in self._frontends for each in pools.get(frontend.pool, ())]
-                self._departures.observe(departures, listed, busy, now_s)
-            is_waiting = any(each.id not in self._departures.released for each in departures)
+                self._departures.observe(departures, listed, busy, now_s, self._outliers.silent())
+            is_waiting = any(each.receipt not in self._departures.released for each in departures)
             await self._changed.wait_past(seen, _DEPARTURES_S if is_waiting else None)
 
     def end_predecessors(self) -> None:

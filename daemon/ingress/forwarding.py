@@ -33,6 +33,8 @@ WAITING, DOWN = f"waiting.{ZONE}", f"down.{ZONE}"
 #: WebSockets and event streams are mostly idle. For them, pools and instances have this as the second label of their
 #: names, so that Caddy counts them apart from other open requests.
 STREAM = "stream"
+#: likewise for the other requests to an instance in overtime (`departures.py`), apart from those before its stop.
+OVERTIME = "overtime"
 
 _CHOSEN = "{http.reverse_proxy.upstream.host}"
 _INVALID = "{encamp.invalid}"
@@ -66,21 +68,21 @@ _RETRIED = [
 _STREAM_LIFETIME = "8760h"
 
 
-def host_name(instance: Upstream, *, for_streams: bool = False) -> str:
-    """An SRV record cannot hold an address, so the name is the address in hex."""
+def host_name(instance: Upstream, kind: str = "") -> str:
+    """An SRV record cannot hold an address, so the name is the address in hex. `kind`: `STREAM` or `OVERTIME`."""
     label = ip_address(instance.address).packed.hex()
-    return f"{label}.{STREAM}.{ZONE}" if for_streams else f"{label}.{ZONE}"
+    return f"{label}.{kind}.{ZONE}" if kind else f"{label}.{ZONE}"
 
 
 @lru_cache(8192)
-def instance_name(instance: Upstream) -> str:
+def instance_name(instance: Upstream, kind: str = "") -> str:
     """The instance's name in Caddy's log and admin API."""
-    return f"{host_name(instance)}:{instance.port}"
+    return f"{host_name(instance, kind)}:{instance.port}"
 
 
 def without_kind(name: str) -> str:
-    """The name of an instance without its `STREAM` label."""
-    return name.replace(f".{STREAM}.", ".")
+    """The name of an instance without the label of its kind."""
+    return name.replace(f".{STREAM}.", ".").replace(f".{OVERTIME}.", ".")
 
 
 def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[tuple[Json, Json]]:

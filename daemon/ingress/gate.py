@@ -140,9 +140,14 @@ class Gate:
         self._held[pool] += 1
         self._most_held = max(self._most_held if self._held.total() > 1 else 0, self._held.total())
         try:
-            while (left_s := self._left_s(pool)) > 0:
-                await self._changed.wait_past(self._changed.value, left_s)
-            async with self._releasing:
-                await asyncio.sleep(min(_RELEASE_GAP_S, _RELEASE_ALL_S / self._most_held))
+            # the pool may close again before this request's turn, as at the end of an overtime
+            while self._left_s(pool) > 0:
+                await self._await_turn(pool)
         finally:
             self._held -= Counter([pool])
+
+    async def _await_turn(self, pool: str) -> None:
+        while (left_s := self._left_s(pool)) > 0:
+            await self._changed.wait_past(self._changed.value, left_s)
+        async with self._releasing:
+            await asyncio.sleep(min(_RELEASE_GAP_S, _RELEASE_ALL_S / self._most_held))

@@ -70,6 +70,11 @@ class Outliers:
         silence = self._silences.get(instance)
         return (silence is not None and silence.is_ejected) or self._timeouts.is_ejected(instance, _now_s())
 
+    def silent(self) -> set[Upstream]:
+        """The instances that leave a probe unanswered. One that has no peer is never ejected for that."""
+        latest_s = _now_s() - _PATIENCE_S
+        return {instance for instance, silence in self._silences.items() if silence.since_s < latest_s}
+
     def observe(
         self,
         frontends: Sequence[Frontend],

@@ -55,6 +55,7 @@ class Report(Wire, frozen=True, kw_only=True):
     first_probes: dict[str, ProbeResult] = {}
     front_pages: dict[str, FrontPage] = {}
     released: tuple[str, ...] = ()
+    slow: tuple[str, ...] = ()
     #: the rest, but for `release`, comes only with the statistics.
     error_rates: dict[str, ErrorRate] = {}
     #: by route, since the agent has last asked for statistics.

@@ -8,7 +8,7 @@ import asyncio
 import random
 import socket
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from contextlib import suppress
 from functools import lru_cache
 from ipaddress import ip_address
@@ -21,7 +21,7 @@ import dns.rdatatype
 import dns.rrset
 
 from daemon.aio.scope import Scope
-from daemon.ingress.forwarding import ALL, DOWN, STREAM, WAITING, host_name
+from daemon.ingress.forwarding import ALL, DOWN, OVERTIME, STREAM, WAITING, host_name
 from daemon.model.networking.ingress import Upstream
 
 _PROBE_S, _PROBES_A_SECOND = 0.3, 500
@@ -52,17 +52,19 @@ def eligible_instances(
 
 
 @lru_cache(8192)
-def _response(query: bytes, upstreams: tuple[Upstream, ...], substitute: str) -> bytes:
+def _response(query: bytes, upstreams: tuple[Upstream, ...], substitute: str, kind: str) -> bytes:
     """The response to a DNS query: the instances for SRV, and else the address that the name encodes.
 
-    Both messages lack their id. `substitute`: the name for an empty pool. Raises: DNSException, ValueError.
+    Both messages lack their id. `substitute`: the name for an empty pool. `kind`: that of the instances' names,
+    unless the query is for streams. Raises: DNSException, ValueError.
     """
     response = dns.message.make_response(dns.message.from_wire(b"\0\0" + query))
     response.flags |= dns.flags.AA
     (question,) = response.question
     if question.rdtype == dns.rdatatype.SRV:
-        for_streams = question.name.labels[1] == STREAM.encode()
-        records = [f"0 0 {each.port} {host_name(each, for_streams=for_streams)}" for each in upstreams]
+        if question.name.labels[1] == STREAM.encode():
+            kind = STREAM
+        records = [f"0 0 {each.port} {host_name(each, kind)}" for each in upstreams]
         if substitute:
             records.append(f"0 0 1 {substitute}")
     else:
@@ -85,6 +87,8 @@ class Upstreams:
         self.keeps_bodies = False
         #: the empty pools for which an instance is expected.
         self.awaited: Collection[str] = ()
+        #: the stopping instances that may be listed again. Each is alone in its pools.
+        self.in_overtime: Set[Upstream] = frozenset()
         #: pool -> when Caddy has last asked for it.
         self._asked: dict[str, float] = {}
         #: address -> the probes since its last response.
@@ -114,7 +118,8 @@ class Upstreams:
                 self._asked[name] = monotonic()
             instances = self._instances(name, subset=label.removesuffix(name))
             substitute = "" if instances else self._substitute(name)
-            response = query[:2] + _response(query[2:], tuple(instances), substitute)
+            kind = "" if self.in_overtime.isdisjoint(instances) else OVERTIME
+            response = query[:2] + _response(query[2:], tuple(instances), substitute, kind)
             writer.write(len(response).to_bytes(2) + response)
         writer.close()
 

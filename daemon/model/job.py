@@ -311,6 +311,7 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         """How long stopping an allocation may take: all delays and kill timeouts, one after the other, plus 30
         seconds."""
         tasks = sum(task.shutdown_delay_ns + task.pre_stop_ns + task.kill_timeout_ns for task in self.tasks)
+        # the overtime of a route's last instance can take as long again, which those 30 seconds cover
         requests = REQUEST_DRAIN_NS if self.routed else 0
         return self.shutdown_delay_ns + requests + tasks + 30 * NS_PER_S
 

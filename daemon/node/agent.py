@@ -75,7 +75,7 @@ from daemon.node.runner.taskconfig import NodeView
 from daemon.node.serve.endpoints import NodeEndpoints
 from daemon.node.serve.volumes import VolumeEndpoints
 from daemon.node.servers import KnownServers
-from daemon.node.services.route_exit import is_released
+from daemon.node.services.route_exit import await_release, work_overtime
 from daemon.node.shutdown import Shutdown
 from daemon.node.templates.watcher import Watcher
 from daemon.node.uploads.reader import UploadReader
@@ -474,7 +474,8 @@ class NodeAgent:
             serve_api=self._serve_api,
             is_exec_disabled=config.client.disable_remote_exec,
             reaches_leader=self._heartbeat.reaches_leader,
-            is_released=partial(is_released, self._server, self.identity),
+            await_release=partial(await_release, self._server, self.identity),
+            work_overtime=partial(work_overtime, self._server, self.identity),
             is_cut_off=lambda: self._heartbeat.silent_s > EXPIRY_S,
             drained_namesake=self._allocations.drained_namesake,
             allocations_of=self._allocations.of_job,

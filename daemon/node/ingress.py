@@ -97,7 +97,7 @@ class NodeIngress:
     @property
     def _awaits_departure(self) -> bool:
         return self._table.is_needed and any(
-            each.id not in self._report.released for each in self._table.departures
+            each.receipt not in self._report.released for each in self._table.departures
         )
 
     async def watch(self) -> None:
@@ -275,6 +275,7 @@ class NodeIngress:
             first_probes=status.first_probes,
             front_pages=status.front_pages,
             released=status.released,
+            slow=status.slow,
         )
 
     def _choose_program(self, program: str | None) -> None:

@@ -52,6 +52,7 @@ class SimProxy:
                     front_pages=self._front_pages(),
                     error_rates=self._error_rates(),
                     released=released,
+                    slow=self._slow(),
                 ),
                 max_query_time_ns=int(wait_s * SECOND),
             )
@@ -69,12 +70,22 @@ class SimProxy:
                 self._awaited = table.awaited
 
     def _released(self):
-        return tuple(each.id for each in self._departing if not any(map(self._is_in_use, each.instances)))
+        return tuple(
+            each.receipt for each in self._departing if not any(map(self._is_in_use, each.instances))
+        )
 
     def _is_in_use(self, instance):
         task = self._world.port_owners.get((instance.address, instance.port))
         is_listed = any(instance in pool for pool in self._pools.values())
-        return is_listed or (task is not None and task.has_open_request)
+        is_busy = task is not None and task.responds and self._world.loop.time() < task.busy_until_s
+        return is_listed or is_busy or self._has_slow_request(instance)
+
+    def _slow(self):
+        return tuple(each.id for each in self._departing if any(map(self._has_slow_request, each.instances)))
+
+    def _has_slow_request(self, instance):
+        task = self._world.port_owners.get((instance.address, instance.port))
+        return task is not None and task.responds and self._world.loop.time() < task.slow_until_s.get(self, 0)
 
     def _probe(self, instance):
         task = self._world.port_owners.get((instance.address, instance.port))

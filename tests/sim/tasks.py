@@ -54,6 +54,8 @@ class SimTask:
         self.request_s = float(config.env.get("REQUEST_S", 0))
         #: when the last request that it has accepted ends.
         self.busy_until_s = -inf
+        #: by ingress node: when the slow request through it ends.
+        self.slow_until_s = {}
         #: when its present job ends. It does not exit before, whatever its signal.
         self.works_until_s = -inf
         #: the name of a `per_alloc` volume -> its directory.
@@ -87,7 +89,7 @@ class SimTask:
 
     @property
     def has_open_request(self):
-        return self.responds and self._now_s < self.busy_until_s
+        return self.responds and self._now_s < max([self.busy_until_s, *self.slow_until_s.values()])
 
     @property
     def stop_s(self):

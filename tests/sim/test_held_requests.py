@@ -1,10 +1,12 @@
 """For how long visitors wait while a route's only instance is replaced, on a whole cluster."""
 
 import asyncio
+import dataclasses
 
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.ingress.gate import HOLD_S
 from daemon.model.policies import SECOND
 from tests.sim.guarantees.observer import SAMPLE_S
@@ -55,3 +57,34 @@ async def test_requests_wait_until_a_release_that_hangs_is_rolled_back(user, sta
     await user.until(lambda: images(user) == ["good"] and user.reached())
     await asyncio.sleep(SAMPLE_S)
     assert visitors.longest_wait_s > 120
+
+
+async def deploy(user):
+    await user.run_job(release(user.app, "next"))
+
+
+async def restart(user):
+    [task] = user.tasks
+    await user.call(api.ALLOC_RESTART, api.AllocRestartRequest(id=task.config.alloc_id))
+
+
+@pytest.mark.parametrize("change", [deploy, pytest.param(restart, marks=pytest.mark.thorough)])
+@story(WITH_DATA)
+async def test_a_slow_request_through_one_ingress_node_keeps_no_visitor_of_any_waiting(user, change):
+    visitors = Visitors(user)
+    [old] = user.tasks
+    ends_s = old.slow_until_s[user.cluster.nodes[-1].proxy] = user.observer.now_s + 25
+    await change(user)
+    await user.until(lambda: not old.is_running and user.reached())
+    assert ends_s < old.signalled_s < ends_s + 2
+    assert visitors.longest_wait_s < 8
+
+
+@pytest.mark.thorough
+@story(dataclasses.replace(WITH_DATA, request_s=15))
+async def test_a_request_that_begins_in_overtime_gets_its_own_time(user):
+    [old] = user.tasks
+    ends_s = old.slow_until_s[user.cluster.nodes[0].proxy] = user.observer.now_s + 25
+    await deploy(user)
+    await user.until_gone([old])
+    assert old.signalled_s > old.busy_until_s > ends_s + 10

@@ -19,8 +19,9 @@ class Handler(BaseHTTPRequestHandler):
             return self.echo(key)
         received = self.rfile.read(int(self.headers["Content-Length"] or 0))
         size = len(received)
-        if self.path == "/order":
+        if self.path in ("/order", "/slow"):
             time.sleep(0.2)  # sleep: so that a stop meets open requests
+        if self.path == "/order":
             with open(os.environ["ORDERS"], "ab") as orders:
                 orders.write(received.partition(b" ")[0] + b"\n")
         if self.path == "/hang":

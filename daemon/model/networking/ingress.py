@@ -148,6 +148,13 @@ class Departure(Wire, frozen=True, kw_only=True):
     instances: tuple[Upstream, ...] = ()
     #: Caddy cannot count its streams apart from its other requests.
     hides_streams: bool = False
+    #: it is or was listed again, to serve others while a slow request ends.
+    has_overtime: bool = False
+
+    @property
+    def receipt(self) -> str:
+        """What an ingress node reports when it is done with it. One from before its overtime does not count."""
+        return f"{self.id}+" if self.has_overtime else self.id
 
 
 class ProbeRequest(Wire, frozen=True, kw_only=True):
@@ -317,5 +324,7 @@ class IngressReport(Wire, frozen=True, kw_only=True):
     first_probes: dict[str, ProbeResult] = {}
     #: by the same id, of those that have responded.
     front_pages: dict[str, FrontPage] = {}
-    #: the ids of the departures that get no more requests from this node, and have none open but streams.
+    #: the receipts of the departures that get no more requests from this node, and have none open but streams.
     released: tuple[str, ...] = ()
+    #: the ids of the departures that have a slow request from before their stop.
+    slow: tuple[str, ...] = ()

@@ -17,7 +17,7 @@ INGRESS_IDENTITY = "default/_ingress"
 UPSTREAMS_REFRESH_MS = 250
 #: the default `shutdown_delay` with a route: the ingress nodes need a moment to learn that an instance stops.
 ROUTE_DELAY_NS = 3 * NS_PER_S
-#: with that default, the signal then waits for open requests, until this much time has passed in all.
+#: with that default, the signal then waits for open requests, until this much time has passed since the removal.
 REQUEST_DRAIN_NS = 30 * NS_PER_S
 #: with these, a server refuses a method or a version of HTTP, as scanners send them.
 _UNSUPPORTED_REQUEST = (501, 505)

@@ -429,7 +429,7 @@ class AllocRunner:
             case SetTimer():
                 self._timers.set(effect.task, effect.timer, (effect.at_ns - self._deps.now_ns()) / 1e9)
                 if effect.timer is Timer.GROUP_DELAY and self._services.may_shorten_delay:
-                    self._scope.spawn(self._services.shorten_delay(), "release from the routes")
+                    self._scope.spawn(self._services.shorten_delay(self.placed), "release from the routes")
             case CancelTimer():
                 self._timers.cancel(effect.task, effect.timer)
             case AwaitPredecessor():

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import msgspec
 
 from daemon.aio.faults import Work
+from daemon.api.ingress import AwaitReleaseResponse
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
 from daemon.model.networking.consul import LocalAgent
@@ -111,9 +112,10 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     is_cut_off: Callable[[], bool] = lambda: False
     #: asks now, for a decision that cannot be taken back.
     reaches_leader: Callable[[], Awaitable[bool]] = lambda: asyncio.sleep(0, True)
-    #: whether a stopping allocation is its routes' last, and has had its last request. A no takes the given seconds.
-    is_released: Callable[[str, float], Awaitable[bool]] = lambda alloc_id, wait_s: asyncio.sleep(
-        wait_s, False
+    #: these two are about a stopping allocation that is its routes' last; see `route_exit.py`.
+    await_release: Callable[[str, float], Awaitable[AwaitReleaseResponse]] = lambda alloc_id, wait_s: (
+        asyncio.sleep(wait_s, AwaitReleaseResponse())
     )
+    work_overtime: Callable[[str], Awaitable[None]] = lambda alloc_id: asyncio.sleep(0)
     #: see `Allocations`.
     drained_namesake: Callable[[Placed], str] = lambda placed: ""

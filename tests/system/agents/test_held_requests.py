@@ -1,12 +1,15 @@
 """What visitors see while a route's only instance is away, with a real Caddy."""
 
+import json
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
 from websockets.sync.client import connect
 
+from tests.support.harness import wait_for
 from tests.support.ingress import CADDY, Browser, form_cluster, routed
 from tests.support.meanwhile import Meanwhile
 
@@ -51,6 +54,19 @@ class Shop:
         text = text.replace("kill_timeout", f'env {{ ORDERS = "{self._orders}" }}\nkill_timeout')
         return self.node.as_root("job", "run", "-", stdin=text, code=code)
 
+    def deploy_during_an_upload(self, version):
+        """The upload ends only when the old instance has served other visitors for a while after its stop."""
+        old = self.browser().once()["alloc"]
+        with closing(self.browser()) as upload, ThreadPoolExecutor(1) as thread:
+            upload.request("POST", "/", b"first", {"Content-Length": "9"})
+            deployment = thread.submit(self.deploy, version)
+            wait_for("its stop", lambda: "shutdown_delay" in self.node.as_root("alloc", "status", old))
+            for _ in range(15):
+                assert self.browser().once("/slow")["alloc"] == old
+            upload.send(b"last")
+            assert json.load(upload.getresponse())["size"] == 9
+            deployment.result()
+
     def serves_each_order_once(self, change):
         with ExitStack() as stack:
             chat = stack.enter_context(closing(self.browser()))
@@ -76,6 +92,7 @@ def test_planned_work_on_the_only_instance_fails_no_request_and_repeats_none(mac
     assert shop.serves_each_order_once(lambda: shop.deploy("2")) < 25
     assert shop.browser().once()["version"] == "2"
     assert shop.serves_each_order_once(lambda: shop.node.as_root("job", "restart", "shop")) < 25
+    assert shop.serves_each_order_once(lambda: shop.deploy_during_an_upload("3")) < 25
 
     shop.node.as_root("maintenance", "on", "-page", "-", "shop", stdin="Back {soon}")
     assert shop.browser().once("/order", b"early")["text"] == b"Back {soon}"

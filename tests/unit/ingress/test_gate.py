@@ -7,7 +7,7 @@ import pytest
 
 from daemon.config.settings import IngressNodeSettings
 from daemon.ingress.departures import Departures
-from daemon.ingress.forwarding import host_name, instance_name
+from daemon.ingress.forwarding import OVERTIME, STREAM, instance_name
 from daemon.ingress.gate import Gate
 from daemon.ingress.table import Table
 from daemon.model.networking.ingress import Departure, Frontend, IngressConfig, Upstream
@@ -58,6 +58,20 @@ async def test_held_requests_go_on_in_turn(tmp_path, monkeypatch, held, least_s,
     assert await requests == [204] * held and least_s < sum(pauses) < most_s
 
 
+async def test_a_request_stays_held_if_its_pool_closes_again_before_its_turn(tmp_path):
+    gate = Gate(tmp_path)
+    gate.follow(Table(awaited=("p",)), [SHOP], {})
+    requests = [asyncio.create_task(status(gate)) for _ in range(3)]
+    for _ in range(20):
+        await asyncio.sleep(0)
+    gate.follow(Table(), [SHOP], {"p": [INSTANCE]})
+    await requests[0]
+    gate.follow(Table(awaited=("p",)), [SHOP], {})
+    await asyncio.sleep(0.1)
+    gate.follow(Table(), [SHOP], {"p": [INSTANCE]})
+    assert await asyncio.gather(*requests) == [204] * 3
+
+
 @pytest.mark.parametrize(
     ("client", "expected"),
     [
@@ -83,7 +97,7 @@ async def test_a_maintenance_admits_its_networks_but_no_proxy_in_them(tmp_path, 
     ("listed", "busy", "hides_streams", "released_s"),
     [
         ([], [], False, 1),
-        ([], [f"{host_name(INSTANCE, for_streams=True)}:80"], False, 1),
+        ([], [instance_name(INSTANCE, STREAM)], False, 1),
         ([], [instance_name(INSTANCE)], False, None),
         ([], [instance_name(INSTANCE)], True, 3),
         ([INSTANCE], [], True, None),
@@ -98,3 +112,40 @@ def test_a_stop_waits_for_requests_and_not_for_streams(listed, busy, hides_strea
         return departures.released == {"d"}
 
     assert next(filter(is_released, range(9)), None) == released_s
+
+
+@pytest.mark.parametrize(
+    ("kind", "hides_streams", "silent", "slow_s"),
+    [
+        ("", False, [], range(1, 30)),
+        ("", True, [], []),
+        ("", False, [INSTANCE], []),
+        (STREAM, False, [], []),
+        (OVERTIME, False, [], []),
+    ],
+)
+def test_an_instance_that_responds_needs_overtime_until_a_slow_request_has_had_its_time(
+    kind, hides_streams, silent, slow_s
+):
+    departure = Departure(id="d", alloc_id="a", instances=(INSTANCE,), hides_streams=hides_streams)
+    departures = Departures()
+
+    def is_slow(now_s):
+        departures.observe([departure], [], [instance_name(INSTANCE, kind)], now_s, silent)
+        return departures.slow == {"d"}
+
+    assert list(filter(is_slow, range(40))) == list(slow_s)
+
+
+@pytest.mark.parametrize(("kind", "released_s"), [(STREAM, 21), ("", 30), (OVERTIME, None)])
+def test_after_an_overtime_a_stop_waits_for_all_requests_that_have_time_left(kind, released_s):
+    departure = Departure(id="d", alloc_id="a", instances=(INSTANCE,), has_overtime=True)
+    departures = Departures()
+
+    def is_released(now_s):
+        departures.observe(
+            [departure], [INSTANCE] if now_s < 20 else [], [instance_name(INSTANCE, kind)], now_s
+        )
+        return departures.released == {departure.receipt}
+
+    assert next(filter(is_released, range(40)), None) == released_s

@@ -4,11 +4,13 @@ Theory: after each iteration of the runner, `sync` derives the registered servic
 state. A check's result reaches the core only if it changes something.
 """
 
+import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
 
 from msgspec.structs import replace
 
+from daemon.model.base import NS_PER_S
 from daemon.model.monitoring.condition import Cause
 from daemon.model.networking.route import REQUEST_DRAIN_NS, ROUTE_DELAY_NS
 from daemon.model.networking.service import ALLOC_MODES, Health, ServiceInstance
@@ -21,7 +23,7 @@ from daemon.node.runner.records import AllocPhase
 from daemon.node.runner.specs import AllocSpec, Role
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import CheckChange, Checks
-from daemon.node.services.connections import routed_listeners
+from daemon.node.services.connections import Listener, routed_listeners
 from daemon.node.services.probes import Result
 from daemon.node.services.registrations import (
     Registration,
@@ -72,6 +74,8 @@ class ServiceHook:
         #: the version whose routes an update in place has ended, and until when their requests may be open.
         self._formerly_routed: Placed | None = None
         self._former_requests_end_ns = 0
+        #: the end of the latest shutdown delay that `drain_requests` has taken over.
+        self._drained_delay_ns: int | None = None
         self._reported: i.Checked | None = None
 
     def sync(
@@ -312,37 +316,57 @@ class ServiceHook:
         spec = self._core.spec
         return spec.drains_requests and spec.shutdown_delay_ns == ROUTE_DELAY_NS and not spec.shares_routes
 
-    async def shorten_delay(self) -> None:
+    async def shorten_delay(self, placed: Placed) -> None:
         """End the shutdown delay that has just begun as soon as the ingress nodes are done with the instance."""
         delay_ends_ns = self._core.delay_ends_ns
         while self._deps.now_ns() < delay_ends_ns:
-            is_released = await self._deps.is_released(self._core.spec.alloc_id, _RELEASE_POLL_S)
+            news = await self._deps.await_release(self._core.spec.alloc_id, _RELEASE_POLL_S)
             if self._core.delay_ends_ns != delay_ends_ns:
                 return
-            if is_released:
+            if news.is_released:
                 self._post(i.GroupDelayOver())
+                return
+            if news.needs_overtime:
+                await self.drain_requests(placed)
                 return
 
     async def drain_requests(self, placed: Placed) -> None:
-        """Prolong the shutdown delay that has just passed while requests are open, and then tell the core.
+        """Prolong the present shutdown delay while requests are open, and then tell the core.
 
-        Streams count only while another instance serves, because otherwise new requests wait for this stop.
+        Streams count only while another instance serves, because otherwise new requests wait for this stop. For the
+        same reason, the last instance serves again while a slow request ends. Its wait then begins anew.
         """
         core = self._core
+        delay_ends_ns = core.delay_ends_ns
+        if delay_ends_ns == self._drained_delay_ns:
+            return
+        self._drained_delay_ns = delay_ends_ns
         if self._formerly_routed is not None and self._deps.now_ns() < self._former_requests_end_ns:
             placed = self._formerly_routed
         handles = {name: task.record.handle for name, task in core.tasks.items() if task.record.handle}
         listeners = routed_listeners(placed, handles)
-        delay_ends_ns = core.delay_ends_ns
-        delay_began_ns = delay_ends_ns - core.spec.shutdown_delay_ns
-        until_ns = delay_began_ns + REQUEST_DRAIN_NS
-        while self._deps.now_ns() < until_ns and await self._deps.prober.has_connections(listeners):
-            is_released = await self._deps.is_released(core.spec.alloc_id, _DRAIN_POLL_S)
-            if core.delay_ends_ns != delay_ends_ns:
-                return  # meanwhile a stop has begun a new delay, or has skipped this one
-            if is_released:
+        unlisted_ns = delay_ends_ns - core.spec.shutdown_delay_ns
+        may_work_overtime = True
+        while await self._may_have_requests(listeners, unlisted_ns):
+            news = await self._deps.await_release(core.spec.alloc_id, _DRAIN_POLL_S)
+            if news.is_released or core.delay_ends_ns != delay_ends_ns:
                 break
-        self._post(i.GroupDelayOver())
+            if news.needs_overtime and may_work_overtime:
+                may_work_overtime = False
+                await self._deps.work_overtime(core.spec.alloc_id)
+                unlisted_ns = self._deps.now_ns()
+            elif news.needs_overtime:
+                await asyncio.sleep(_DRAIN_POLL_S)  # a new leader does not know that it has had one
+        # unless a stop has meanwhile begun a new delay, or has skipped this one
+        if core.delay_ends_ns == delay_ends_ns:
+            self._post(i.GroupDelayOver())
+
+    async def _may_have_requests(self, listeners: list[Listener], unlisted_ns: int) -> bool:
+        """As far as this node can tell, and only those that have time left."""
+        unlisted_for_ns = self._deps.now_ns() - unlisted_ns
+        if unlisted_for_ns + _DRAIN_POLL_S * NS_PER_S < ROUTE_DELAY_NS:
+            return True  # an ingress node may not know yet, and another poll fits into its time
+        return unlisted_for_ns < REQUEST_DRAIN_NS and await self._deps.prober.has_connections(listeners)
 
     def close(self) -> None:
         """Stop all checks."""

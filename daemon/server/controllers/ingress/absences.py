@@ -5,14 +5,22 @@ The ingress nodes bound the wait, so nothing here must be derived again when tim
 """
 
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
-from daemon.model.alloc import AllocOutline
-from daemon.model.job import Job
+from daemon.model.alloc import Allocation, AllocOutline
+from daemon.model.job import Job, TaskGroup
 from daemon.model.monitoring.condition import Phase
-from daemon.model.networking.ingress import Departure
+from daemon.model.networking.ingress import Departure, Upstream
 from daemon.model.scheduling.stops import StopRecord
-from daemon.server.controllers.ingress.backends import Backend, upstream_of
+from daemon.server.controllers.ingress.backends import Backend, transport_of, upstream_of
 from daemon.state.state import State
+
+
+class Leaver(NamedTuple):
+    """A departure, and where it would be listed in overtime."""
+
+    departure: Departure
+    by_pool: dict[str, Upstream]
 
 
 def with_absences(state: State, job: Job, backends: Sequence[Backend], now_ns: int) -> list[Backend]:
@@ -61,15 +69,15 @@ def _groups_with_revert(state: State, job: Job) -> set[str]:
     return {name for name, group in deployment.task_groups.items() if group.auto_revert}
 
 
-def departures_of(state: State, job: Job, backends: Sequence[Backend]) -> Iterator[Departure]:
+def leavers_of(state: State, job: Job, backends: Sequence[Backend], now_ns: int) -> Iterator[Leaver]:
     """The job's stopping allocations whose routes have no other instance."""
     served = {backend.claim.route.id for backend in backends if backend.or_fallbacks().is_served}
     if backends and all(
         backend.claim.route.id in served or backend.claim.redirect_to for backend in backends
     ):
         return
-    stops = {alloc.id: id_ for alloc in state.alloc_outlines(*job.key) if (id_ := _stop_id(alloc))}
-    for alloc in filter(None, state.allocs_by_id(list(stops))):
+    stopping = {alloc.id: alloc for alloc in state.alloc_outlines(*job.key) if _stop_id(alloc)}
+    for alloc in filter(None, state.allocs_by_id(list(stopping))):
         version = state.job_version(*job.key, alloc.job_version) or job
         if (group := version.group(alloc.task_group)) is None:
             continue
@@ -77,12 +85,29 @@ def departures_of(state: State, job: Job, backends: Sequence[Backend]) -> Iterat
         if not routes or any(route.id in served for route in routes):
             continue
         instances = (upstream_of(state, alloc, group, label) for _, _, label in group.routed)
-        yield Departure(
-            id=stops[alloc.id],
+        departure = Departure(
+            id=_stop_id(stopping[alloc.id]),
             alloc_id=alloc.id,
             instances=tuple(filter(None, instances)),
             hides_streams=any(route.sticky or route.protocol == "h2c" for route in routes),
         )
+        was_working = _is_planned(_current_stop(stopping[alloc.id], outlasts_failure=True), now_ns)
+        yield Leaver(departure, _places(state, alloc, version, group, backends) if was_working else {})
+
+
+def _places(
+    state: State, alloc: Allocation, version: Job, group: TaskGroup, backends: Sequence[Backend]
+) -> dict[str, Upstream]:
+    """The allocation's instances by pool. An edited route is left out, because it may not suit or protect them."""
+    own = {
+        (route, transport_of(version, group, route)): upstream_of(state, alloc, group, label)
+        for _, service, label in group.routed
+        for route in service.routes
+    }
+    found = {backend.pool: own.get((backend.claim.route, backend.transport)) for backend in backends}
+    return {
+        pool: instance for pool, instance in found.items() if instance is not None and not instance.is_canary
+    }
 
 
 def _stop_id(alloc: AllocOutline) -> str:

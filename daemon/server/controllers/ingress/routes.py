@@ -7,9 +7,12 @@ allocations costs only the work for its job.
 import hashlib
 import logging
 from base64 import b64encode
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import chain
 from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from daemon.aio.faults import is_refusal
 from daemon.aio.signal import Signal
@@ -44,7 +47,7 @@ from daemon.rpc.address import parse_address
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
-from daemon.server.controllers.ingress.absences import departures_of, with_absences
+from daemon.server.controllers.ingress.absences import Leaver, leavers_of, with_absences
 from daemon.server.controllers.ingress.backends import Backend, backends_of, by_route
 from daemon.server.controllers.ingress.failures import current_failure
 from daemon.server.controllers.ingress.first_probes import NewInstance, new_instances
@@ -140,7 +143,11 @@ class RouteController(Controller):
         self.awaited: tuple[str, ...] = ()
         #: by allocation.
         self.departures: dict[str, Departure] = {}
-        #: notified when an ingress node reports that it is done with departures.
+        #: by allocation: the departures that are in overtime, or can have it, with the pools that they serve in it.
+        self._overtime_pools: dict[str, dict[str, Upstream]] = {}
+        #: by the id of a departure that has been given overtime: whether that lasts.
+        self._overtimes: dict[str, bool] = {}
+        #: notified when an ingress node reports news about departures.
         self.releases = Signal()
         self.pools_version = ""
         #: by route.
@@ -158,7 +165,7 @@ class RouteController(Controller):
     def reset(self) -> None:
         self._of_jobs: dict[tuple[str, str], list[Backend]] = {}
         self.new_instances: dict[tuple[str, str], list[NewInstance]] = {}
-        self._departing: dict[tuple[str, str], list[Departure]] = {}
+        self._departing: dict[tuple[str, str], list[Leaver]] = {}
         self._with_suspects: set[tuple[str, str]] = set()
         self._stale_jobs = set(self._context.state.routes.claims)
         self._is_config_stale = True
@@ -253,12 +260,13 @@ class RouteController(Controller):
         job = state.job(*key)
         backends = [] if job is None else self._backends_of(job)
         instances = new_instances(state, job, backends) if job is not None and backends else []
-        departures = list(departures_of(state, job, backends)) if job is not None else []
+        now_ns = self._context.clock.now_ns()
+        leavers = list(leavers_of(state, job, backends, now_ns)) if job is not None else []
         if job is not None:
-            backends = with_absences(state, job, backends, self._context.clock.now_ns())
+            backends = with_absences(state, job, backends, now_ns)
         self._departing.pop(key, None)
-        if departures:
-            self._departing[key] = departures
+        if leavers:
+            self._departing[key] = leavers
         self._of_jobs.pop(key, None)
         self.new_instances.pop(key, None)
         if backends:
@@ -305,10 +313,25 @@ class RouteController(Controller):
         self.awaited = tuple(
             pool for pool, backend in by_pool.items() if backend.is_awaited and not backend.is_served
         )
-        self.departures = {each.alloc_id: each for each in chain(*self._departing.values())}
+        self._update_departures()
         self.pools_version = _version(
             (self.pools, self.suspected, self.checks, self.first_probes, self.awaited, self.departures)
         )
+
+    def _update_departures(self) -> None:
+        """Derive the departures, and list those in overtime in the pools whose requests would wait otherwise."""
+        leavers = list(chain(*self._departing.values()))
+        ids = {each.departure.id for each in leavers}
+        self._overtimes = {id_: lasts for id_, lasts in self._overtimes.items() if id_ in ids}
+        self.departures = {}
+        self._overtime_pools = {}
+        for departure, by_pool in leavers:
+            alloc_id = departure.alloc_id
+            self.departures[alloc_id] = replace(departure, has_overtime=departure.id in self._overtimes)
+            pools = {pool: instance for pool, instance in by_pool.items() if pool in self.awaited}
+            self._overtime_pools[alloc_id] = pools
+            if self._overtimes.get(departure.id):
+                self.pools |= {pool: (instance,) for pool, instance in pools.items()}
 
     def _of_ui(self) -> list[Backend]:
         """The backend of the web UI, which the servers serve, if it has a route."""
@@ -477,17 +500,45 @@ class RouteController(Controller):
             self._behind[node_id] = _Outdated(now_s, report.version)
         if report.hanging != hanging_before:
             self.on_hanging()
-        if report.released:
+        if report.released or report.slow or (previous is not None and previous.report.slow):
             self.releases.notify()
         self.on_probes()
 
     def is_released(self, alloc_id: str, node_id: str) -> bool:
         """Whether this allocation of the node is a departure with which all ingress nodes are done."""
-        departure = self.departures.get(alloc_id)
-        if departure is None or any(instance.node_id != node_id for instance in departure.instances):
+        if (departure := self._departure(alloc_id, node_id)) is None:
             return False
         reports = [report for node, report in self.nodes() if self.is_approved(node) and not node.lost]
-        return bool(reports) and all(report and departure.id in report.released for report in reports)
+        return bool(reports) and all(report and departure.receipt in report.released for report in reports)
+
+    def needs_overtime(self, alloc_id: str, node_id: str) -> bool:
+        """Whether requests would wait for a slow one to this allocation of the node. A stop has one overtime."""
+        departure = self._departure(alloc_id, node_id)
+        if departure is None or not self._overtime_pools[alloc_id]:
+            return False
+        is_over = self._overtimes.get(departure.id) is False
+        return not is_over and any(departure.id in report.slow for report in self.approved_reports())
+
+    @contextmanager
+    def overtime(self, alloc_id: str) -> Iterator[None]:
+        """List a departure in its pools meanwhile."""
+        id_ = self.departures[alloc_id].id
+        self._set_overtime(id_, lasts=True)
+        try:
+            yield
+        finally:
+            self._set_overtime(id_, lasts=False)
+
+    def _set_overtime(self, departure_id: str, *, lasts: bool) -> None:
+        self._overtimes[departure_id] = lasts
+        self._stale_jobs.update(self._departing)
+        self.wake()
+
+    def _departure(self, alloc_id: str, node_id: str) -> Departure | None:
+        departure = self.departures.get(alloc_id)
+        if departure is None or any(instance.node_id != node_id for instance in departure.instances):
+            return None
+        return departure
 
     def failure_of(self, backend: Backend, reports: Sequence[IngressReport]) -> RouteFailure | None:
         """Whether the requests of a route keep failing. `reports`: those of the approved nodes."""

@@ -198,14 +198,35 @@ class IngressEndpoints(Endpoints):
 
     @handles(api.NODE_AWAIT_RELEASE)
     async def await_release(self, request: api.AwaitReleaseRequest, call: Call) -> api.AwaitReleaseResponse:
-        """Wait until all ingress nodes are done with an allocation. Raises: NotFound, PermissionDenied."""
+        """Wait until all ingress nodes are done with an allocation, or it needs overtime; or grant that.
+
+        Raises: NotFound, PermissionDenied.
+        """
         context = self._context
         until_s = context.clock.mono_s() + min(_WAIT_MAX_S, request.max_query_time_ns / NS_PER_S)
         node = authenticate(context.state, request.node_id, request.secret_id)
+        if request.wants_overtime:
+            await self._grant_overtime(request.alloc_id, node.id, until_s)
+            return api.AwaitReleaseResponse(index=context.state.index)
         while True:
             routes = self._leader().routes
-            is_released = routes.is_released(request.alloc_id, node.id)
+            answer = api.AwaitReleaseResponse(
+                index=context.state.index,
+                is_released=routes.is_released(request.alloc_id, node.id),
+                needs_overtime=routes.needs_overtime(request.alloc_id, node.id),
+            )
             left_s = until_s - context.clock.mono_s()
-            if is_released or left_s <= 0:
-                return api.AwaitReleaseResponse(index=context.state.index, is_released=is_released)
+            if answer.is_released or answer.needs_overtime or left_s <= 0:
+                return answer
             await routes.releases.wait_past(routes.releases.value, left_s)
+
+    async def _grant_overtime(self, alloc_id: str, node_id: str, until_s: float) -> None:
+        """The allocation is listed only while its node waits for this call, and so sends no stop signal."""
+        routes = self._leader().routes
+        if not routes.needs_overtime(alloc_id, node_id):
+            return
+        with routes.overtime(alloc_id):
+            while self._leader().routes.needs_overtime(alloc_id, node_id):
+                if (left_s := until_s - self._context.clock.mono_s()) <= 0:
+                    return
+                await routes.releases.wait_past(routes.releases.value, left_s)

@@ -10,6 +10,7 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.networking.ingress import IngressReport
+from daemon.model.policies import SECOND
 from tests.support.serverkit import make_job
 from tests.unit.server.controllers.ingress.test_routes import Cluster, job
 
@@ -70,6 +71,46 @@ async def test_the_last_instance_may_stop_when_every_ingress_node_is_done_with_i
         assert not await is_released(kit.edge)
         await kit.watch(node, report=IngressReport(released=(departure.id,)))
     assert await is_released(kit.edge) and not await is_released(second)
+
+
+async def ask(kit, departure, **fields):
+    own = {"node_id": kit.edge.id, "secret_id": kit.edge.secret_id}
+    return await kit.do(api.NODE_AWAIT_RELEASE, **own, alloc_id=departure.alloc_id, **fields)
+
+
+async def test_an_instance_serves_again_until_its_slow_request_ends_and_is_then_released_anew(kit):
+    pools = (await table(kit)).pools
+    await submit(kit, "2")
+    (departure,) = (await table(kit)).departures
+    slow = IngressReport(slow=(departure.id,))
+    await kit.watch(report=slow)
+    assert (await ask(kit, departure)).needs_overtime
+
+    overtime = asyncio.create_task(ask(kit, departure, wants_overtime=True, max_query_time_ns=30 * SECOND))
+    await asyncio.sleep(1)
+    assert (await kit.watch(report=slow)).pools == pools
+
+    await kit.watch(report=IngressReport(released=(departure.receipt,)))
+    await overtime
+    await asyncio.sleep(1)
+    assert not (await ask(kit, departure)).is_released
+    news = await kit.watch(report=slow)
+    assert not any(news.pools.values()) and not (await ask(kit, departure)).needs_overtime
+    await kit.watch(report=IngressReport(released=(news.departures[0].receipt,)))
+    assert (await ask(kit, departure)).is_released
+
+
+@pytest.mark.parametrize("change", ["scale to 0", "edit the route"])
+async def test_no_overtime_serves_a_route_that_is_ended_or_edited(kit, change):
+    if change == "scale to 0":
+        await kit.do(api.JOB_SCALE, job_id="shop", group=job().task_groups[0].name, count=0)
+    else:
+        await kit.do(
+            api.JOB_REGISTER, job=replace(job(tls="none", allow=("10.0.0.0/8",)), meta={"version": "2"})
+        )
+    (departure,) = (await table(kit)).departures
+    await kit.watch(report=IngressReport(slow=(departure.id,)))
+    assert not (await ask(kit, departure)).needs_overtime
 
 
 async def test_a_maintenance_outlasts_a_stop_and_ends_with_a_purge(kit):
