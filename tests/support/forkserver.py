@@ -6,6 +6,8 @@ starts both. A forked process is a real one, with the environment, directory, st
 caller asks for; only its command line in /proc is the server's. Whatever a fork cannot imitate is executed as usual:
 another program or interpreter, a PYTHONPATH with a release or a plugin, another locale or umask.
 
+A forked server evaluates in its own process, because the imports of a worker would nearly double the cost of its start.
+
 Not here: whether the executable itself starts. That is for tests/stories, and tests that use `real_executable`.
 """
 

@@ -15,7 +15,9 @@ from contextlib import suppress
 
 from daemon.cli.main import main
 from daemon.jobspec.parse import parse_job
+from daemon.server import ports
 from plugins.manager import PluginManager
+from tests.support.local_workers import LocalWorkers
 
 _MESSAGE_BYTES = 1 << 17
 #: what commands and agents import when they need it.
@@ -28,6 +30,7 @@ def preload():
             if not module.name.endswith("__main__"):
                 importlib.import_module(module.name)
     PluginManager().load_all()
+    ports.WorkerProcesses = LocalWorkers
     # loads the grammar
     parse_job('job "warm" {\n  type = "batch"\n}\n', filename="warm.nomad.hcl")
 

@@ -5,6 +5,7 @@ import signal
 from pathlib import Path
 
 import psutil
+import pytest
 
 from plugins.supervisor import launch
 from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC, AgentFactory
@@ -74,6 +75,7 @@ def lines(agent: Agent) -> int:
     return done.stdout.count("line ") if done.returncode == 0 else 0
 
 
+@pytest.mark.usefixtures("real_executable")
 def test_a_worker_killed_at_work_delays_and_nothing_more(dev_agent: Agent) -> None:
     def worker() -> psutil.Process:
         agent = psutil.Process(dev_agent.process.pid)
