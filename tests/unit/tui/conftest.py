@@ -11,10 +11,6 @@ def pytest_asyncio_loop_factories(item):
     return loop_factories(item)
 
 
-def pytest_itemcollected(item):
-    item.add_marker("frames")
-
-
 def _skip_frame(compositor, **options):
     compositor._dirty_regions.clear()
 

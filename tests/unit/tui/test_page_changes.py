@@ -15,6 +15,8 @@ from tests.support.tuikit import seen, stage
 from tui.app import Tui
 from tui.view_stream import ViewStream
 
+pytestmark = pytest.mark.frames
+
 
 async def at_every_step(work, interrupt):
     """Call `interrupt` in each iteration of the event loop until the work is done."""

@@ -19,6 +19,8 @@ from tui.actions import ACTIONS
 from tui.app import PAGES, Tui
 from tui.dialogs import Confirm
 
+pytestmark = pytest.mark.frames
+
 #: name -> the first page, and the keys that lead from there.
 STARTS = {name: (name, ()) for name in PAGES} | {
     "job": ("jobs", ("enter",)),

@@ -8,6 +8,8 @@ import pytest
 from tests.support.banks import sample
 from tests.support.tuikit import seen, stage
 
+pytestmark = pytest.mark.frames
+
 SCREENS = Path(__file__).with_name("screens")
 #: name -> the keys that lead there.
 PAGES = {
