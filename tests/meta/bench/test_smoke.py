@@ -7,19 +7,18 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.banks import bank
 from tests.support.harness import ROOT, environment
 
 
 @pytest.mark.parametrize(
     ("name", "scale"),
     [
-        ("c1m", "0.002"),
-        ("small", "0.002"),
-        ("start", "0.2"),
-        ("full", "0.01"),
-        ("list", "0.001"),
-        ("grid", "0.05"),
-        pytest.param("batch", "0.002", marks=[pytest.mark.root, pytest.mark.runc]),
+        *bank(
+            [("small", "0.002"), ("full", "0.01"), ("grid", "0.05")],
+            [("c1m", "0.002"), ("start", "0.2"), ("list", "0.001")],
+        ),
+        pytest.param("batch", "0.002", marks=[pytest.mark.root, pytest.mark.runc, pytest.mark.long]),
     ],
 )
 def test_a_workload_runs_small(tmp_path: Path, name: str, scale: str) -> None:

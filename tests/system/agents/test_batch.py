@@ -13,6 +13,7 @@ import pytest
 
 from contrib.cluster import local
 from plugins.python_command import find_program
+from tests.support.banks import bank
 from tests.support.engine import new_engine
 from tests.support.harness import LIMIT_S, environment, wait_for
 from tests.support.images import BUSYBOX
@@ -207,7 +208,7 @@ os.path.exists("go") or signal.pause()
     assert "1 of 1 succeeded" in project.batch("retry", "-upload", "long")
 
 
-@pytest.mark.parametrize("declaration", ["requirements.txt", "pyproject.toml"])
+@pytest.mark.parametrize("declaration", bank(["requirements.txt"], ["pyproject.toml"]))
 def test_the_environment_is_built_once_and_is_read_only(project, declaration):
     project.folder.mkdir()
     wheel(project.folder / "wheels", "shout", "1.0", {"shout.py": "def shout(text): return text + '!'"})

@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from tests.support.banks import bank
 from tests.support.harness import ROOT
 from tests.system.agents.test_compose_mounts import IDLE, Project
 from tests.system.docs.test_compose_page import (
@@ -78,7 +79,7 @@ def test_the_policy_of_the_manual_lets_a_ci_system_deploy_a_project(project):
     project.agent.run("job", "stop", "-namespace", "shop", "-purge", "shop-blog")
 
 
-@pytest.mark.parametrize("may_plan", [True, False])
+@pytest.mark.parametrize("may_plan", bank([False], [True]))
 def test_a_second_copy_that_is_refused_for_its_route_creates_no_volume(project, may_plan):
     file = project.folder / "compose.yaml"
     whole = json.loads(file.read_text())

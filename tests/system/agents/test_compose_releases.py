@@ -112,6 +112,7 @@ def test_on_a_terminal_a_project_gets_one_line_for_each_service(shop):
     shop.agent.run("job", "stop", "shop")
 
 
+@pytest.mark.long
 def test_a_failed_migration_runs_again_and_a_running_one_is_awaited(shop):
     def project(version, *, has_database=True):
         migration = f"wget -qO- db || exit 1; echo begin {version} >>/data/log; "

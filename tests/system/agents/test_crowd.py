@@ -83,7 +83,8 @@ def all_there(processes: list[subprocess.Popen[str]]) -> float:
     return max(map(float, lines))
 
 
-@pytest.mark.parametrize("count", [1000, pytest.param(10_000, marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("count", [1000, 10_000])
 def test_all_nodes_of_a_server_that_dies_come_to_the_leader_which_goes_on(tmp_path: Path, count: int) -> None:
     with hosts(tmp_path / "hosts", nodes=0, disk_mb=256) as site:
         leader = wait_for("a leader", site.leader, 30, site.told)

@@ -118,7 +118,7 @@ STEPS = (
 )
 
 
-@pytest.mark.parametrize("builds_on_node", [False, True])
+@pytest.mark.parametrize("builds_on_node", bank([False], [True]))
 @pytest.mark.parametrize("seed", bank([1], range(2, 7)))
 def test_every_container_has_the_content_of_its_version(make_site, seed, builds_on_node):
     rng = random.Random(seed)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from contrib.cluster.local import LocalCluster, Member
+from tests.support.banks import bank
 from tests.support.harness import wait_for
 from tests.support.loopback import logs
 from tests.support.machines import Network, network
@@ -100,7 +101,7 @@ def test_servers_that_do_not_belong_are_refused_by_name(place: Place) -> None:
     assert place.voters() == 3 and len(good.read("server", "members", "-json")) == 3
 
 
-@pytest.mark.parametrize("blocked", ["udp", "tcp"])
+@pytest.mark.parametrize("blocked", bank(["udp"], ["tcp"]))
 def test_a_server_without_half_of_its_gossip_stays(place: Place, blocked: str) -> None:
     """It is probed in the other way, so that nobody calls it dead, or removes it."""
     one, two, _ = place.cluster.servers.values()

@@ -13,6 +13,7 @@ from daemon.api import catalog as api
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import EncampError, Unavailable
 from daemon.rpc.timeouts import BEAT_S, EXPIRY_S
+from tests.support.banks import bank
 from tests.support.harness import wait_for
 from tests.support.hosts import Fewest, Hosts, Submitter, hosts, small_job
 from tests.support.jobs import service
@@ -60,7 +61,7 @@ def damage(site: Hosts, leader: str, way: str) -> None:
 
 
 @ELECTIONS
-@pytest.mark.parametrize("way", ["both", "unheard", pytest.param("deaf", marks=pytest.mark.long)])
+@pytest.mark.parametrize("way", bank(["unheard"], ["both", "deaf"]))
 def test_a_leader_that_is_cut_off_is_replaced_and_answers_nothing_old(site: Hosts, way: str) -> None:
     leader = wait_for("a leader", site.leader)
     other = site.followers()[0]
@@ -84,7 +85,7 @@ def test_a_leader_that_is_cut_off_is_replaced_and_answers_nothing_old(site: Host
 
 
 @PARTITIONS
-@pytest.mark.parametrize("lost_is_leader", [False, True], ids=["one link", "the leader alone"])
+@pytest.mark.parametrize("lost_is_leader", bank([False], [True]), ids=["one link", "the leader alone"])
 def test_servers_lose_each_other_and_no_node_goes_down(site: Hosts, lost_is_leader: bool) -> None:
     """Nodes leave the server that has lost the others, before they count as silent; no task runs twice."""
     site.run_job(service("calm", count=3, group="constraint {\n  distinct_hosts = true\n}"))
@@ -154,7 +155,7 @@ def test_a_write_whose_answer_is_lost_does_not_undo_a_later_one(site: Hosts) -> 
 
 
 @ELECTIONS
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=lambda number: number.name)
+@pytest.mark.parametrize("number", bank([signal.SIGSTOP], [signal.SIGKILL]), ids=lambda number: number.name)
 def test_a_leader_that_dies_or_freezes_is_replaced(site: Hosts, number: signal.Signals) -> None:
     leader = wait_for("a leader", site.leader)
     other = site.followers()[0]
@@ -182,6 +183,7 @@ def test_one_server_left_refuses_writes_and_tells_what_it_knows(site: Hosts) -> 
     assert not answer.known_leader and answer.last_contact_ns > 0
 
 
+@pytest.mark.long
 @ELECTIONS
 def test_what_is_written_over_a_lossy_link_is_there(site: Hosts) -> None:
     leader = wait_for("a leader", site.leader)
@@ -209,6 +211,7 @@ def test_a_leader_on_a_narrow_link_goes_on_leading(site: Hosts) -> None:
     all_there(site, written)
 
 
+@pytest.mark.long
 @ELECTIONS
 def test_a_leader_with_a_full_disk_hands_over_and_comes_back(site: Hosts) -> None:
     leader = wait_for("a leader", site.leader)

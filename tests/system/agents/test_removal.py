@@ -14,6 +14,7 @@ from daemon.model.errors import PermissionDenied
 from daemon.model.security.acl import Token
 from daemon.rpc.local_agents import answers
 from daemon.rpc.sync_client import Connection
+from tests.support.banks import bank
 from tests.support.engine import api, docker_engine, private_engine
 from tests.support.harness import wait_for
 from tests.support.images import BUSYBOX
@@ -112,7 +113,7 @@ def test_the_leader_of_two_servers_removes_itself_and_its_data_moves(machines):
     assert "only voter" in second.as_root("cluster", "remove", "-yes", "m2", code=1)
 
 
-@pytest.mark.parametrize("is_collected", [False, True])
+@pytest.mark.parametrize("is_collected", bank([True], [False]))
 def test_a_dead_node_is_removed_once_its_volume_is_given_up_and_can_join_as_a_new_one(machines, is_collected):
     server, node, *_ = machines
     form(server, node, role="node")
@@ -136,7 +137,7 @@ def test_a_dead_node_is_removed_once_its_volume_is_given_up_and_can_join_as_a_ne
     assert nodes(server)["m2"]["Status"] == "ready"
 
 
-@pytest.mark.parametrize("role", ["server", "node"])
+@pytest.mark.parametrize("role", bank(["server"], ["node"]))
 def test_the_removal_of_a_dead_machine_ends_its_alert_and_at_its_return_its_tasks(machines, role):
     first, second, dead, *_ = machines
     form(first, second, dead, role=role)
@@ -216,7 +217,7 @@ def test_a_node_stays_until_nothing_needs_it(machines):
     assert "was removed from the cluster" in node.set_up("join", server.token(), code=1)
 
 
-@pytest.mark.parametrize("has_left", [False, True])
+@pytest.mark.parametrize("has_left", bank([True], [False]))
 def test_a_job_that_was_unwell_before_does_not_keep_the_node(machines, has_left):
     server, node, *_ = machines
     form(server, node, role="node")
@@ -263,7 +264,9 @@ def test_a_group_that_has_no_place_anyway_does_not_keep_a_node(machines):
     assert "no place" not in server.as_root("cluster", "remove", "-dry-run", "m2")
 
 
-@pytest.mark.parametrize("kind", ['type = "system"', 'type = "batch"\nperiodic { crons = ["0 4 1 1 *"] }'])
+@pytest.mark.parametrize(
+    "kind", bank(['type = "system"'], ['type = "batch"\nperiodic { crons = ["0 4 1 1 *"] }'])
+)
 def test_a_job_of_another_kind_that_only_this_node_can_run_keeps_it(machines, kind):
     server, node, *_ = machines
     form(server, node, role="node")
@@ -357,7 +360,7 @@ def test_the_data_that_an_uninstallation_keeps_can_be_used_again(machines):
     wait_for("its second start", lambda: server.as_root(*read, stdin="", code=None) == "m1\nm1\n", 90)
 
 
-@pytest.mark.parametrize("setting", ["host_volumes_dir", "alloc_dir", "state_dir"])
+@pytest.mark.parametrize("setting", bank(["host_volumes_dir"], ["alloc_dir", "state_dir"]))
 def test_a_purge_names_the_data_that_it_leaves_outside_the_data_dir(machines, setting):
     server, *_ = machines
     disk = server.home / "disk"

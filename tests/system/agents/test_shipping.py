@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from tests.support.banks import bank
 from tests.support.harness import wait_for
 from tests.support.images import BUSYBOX
 from tests.support.shipping import IDLE, REGISTRY, make_site, write_context
@@ -49,7 +50,7 @@ def alloc_ids(site):
     return {alloc["ID"] for alloc in site.agent.allocs("shop")}
 
 
-@pytest.mark.parametrize("reaches_loopback", [True, False])
+@pytest.mark.parametrize("reaches_loopback", bank([False], [True]))
 def test_deploy_builds_once_and_sends_only_what_has_changed(make_site, reaches_loopback):
     site = make_site()
     migrate = BUILT | {"command": "cat /content", "restart": "no"}
@@ -212,6 +213,7 @@ def test_deploy_builds_the_image_of_a_job_file_and_uploads_its_folder(make_site)
     assert site.engines["n1"].docker("exec", container, "cat", "/content", "/local/page") == "onepage one"
 
 
+@pytest.mark.long
 def test_apply_keeps_the_pins_of_a_deployed_project(make_site):
     site = make_site()
     name = f"{REGISTRY}/cache:latest"

@@ -74,6 +74,7 @@ def test_one_machine(machine: Booted) -> None:
     assert text_of(machine, "ActiveState") == "inactive"
 
 
+@pytest.mark.long
 def test_a_server_without_rights_and_a_node(machine: Booted) -> None:
     follow(machine, *block("Three servers and their nodes", "shell keys"))
     follow(machine, single_server())
