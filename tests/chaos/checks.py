@@ -129,7 +129,8 @@ def _unreported(timeline: Timeline, outage: Outage) -> Iterator[Violation]:
 def _unreported_fault(timeline: Timeline, step: Step) -> Iterator[Violation]:
     if not step.raises:
         return
-    due_s = step.start_s + NODE_ALERT_S
+    # the round may end the fault as soon as it is reported
+    due_s = min(step.start_s + NODE_ALERT_S, step.end_s)
     received = [message for message in timeline.messages if message.time_s <= due_s]
     if not any(fnmatchcase(alert.id, pattern) for alert in open_alerts(received) for pattern in step.raises):
         message = f"no alert {' or '.join(step.raises)} was open after {NODE_ALERT_S} s"
