@@ -162,6 +162,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     is_first_start: no earlier agent has called `start` with this id.
     pinned_image: with `docker` and `podman`, what to run in place of whatever the name of the image stands for now.
     run: the task is one of a one-off or scheduled run. Plugins need not read it.
+    launcher: with `docker` and `podman`, a program that gets the container's entrypoint and command as arguments.
     """
 
     id: str
@@ -196,6 +197,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     is_first_start: bool = False
     pinned_image: PinnedImage | None = None
     run: RunConfig | None = None
+    launcher: tuple[str, ...] = ()
 
     @property
     def run_command(self) -> tuple[str, ...]:

@@ -17,6 +17,7 @@ from daemon.api.cluster import *
 from daemon.api.connect import *
 from daemon.api.consul import *
 from daemon.api.csi import *
+from daemon.api.databases import *
 from daemon.api.deployments import *
 from daemon.api.devices import *
 from daemon.api.diagnosis import *

@@ -207,6 +207,13 @@ def _write_lifetime(out: Writer, service: Service, services: list[Service]) -> N
         out.set(service.at("restart"), may_complete=True)
 
 
+def _write_postgres(out: Writer, service: Service) -> None:
+    where = "x-encamp.postgres"
+    with out.block("postgres", place=service.at(where)):
+        out.set(service.at(f"{where}.standby"), standby=service.get(f"{where}.standby", 0))
+        out.set(service.at(f"{where}.strict"), strict=service.get(f"{where}.strict"))
+
+
 def _group(
     out: Writer, service: Service, services: list[Service], plan: ProjectPlan, network: Network
 ) -> None:
@@ -214,6 +221,11 @@ def _group(
     members = [service, *(each for each in services if each.group == service.name != each.name)]
     count, once, scheduled = service.replicas, _ends(service, services), is_scheduled(service)
     _write_lifetime(out, service, services)
+    if service.get("x-encamp.postgres") is not None:
+        _write_postgres(out, service)
+    for each in members[1:]:
+        if each.get("x-encamp.postgres") is not None:
+            each.error("network_mode", "a database with a standby needs a network of its own")
     for each in members:
         _dependencies(
             out, each, {other.name: other.group for other in services}, is_restarted=not (once or scheduled)

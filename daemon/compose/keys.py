@@ -193,6 +193,7 @@ SERVICE: dict[str, Form] = {
         {
             **forms(f.flag, "once stateless fail_on_oom"),
             "actions": named(f.words),
+            "postgres": keyed({"standby": f.integer, "strict": f.flag}),
             "route": each_of(_ROUTE, or_one=True),
         }
         | {"timeout": f.duration}

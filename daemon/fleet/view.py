@@ -84,6 +84,7 @@ def eval_input(
         reserved=reserved,
         home=state.home_of_run(job, now_ns) if job is not None else None,
         closed_homes=homes,
+        founded=state.databases.founded(job) if job is not None and volumes else (),
         quota=quota,
         forbidden_pools=scopes.forbidden_pools(namespace),
         config=scopes.config_for(job.node_pool) if job is not None else state.scheduler_config,

@@ -20,6 +20,7 @@ from daemon.model.policies import MigrateStrategy, UpdateStrategy
 from daemon.model.releases.migrations import has_healthy_deadline
 from daemon.model.scheduling.disruption import Availability, Grant, GroupAvailability
 from daemon.model.scheduling.stops import StopReason
+from daemon.model.storage.database import Activity
 from daemon.state.state import State
 
 
@@ -81,6 +82,7 @@ class Assessor:
         is_planning = purpose is not Purpose.HEALTH
         self._hanging = state.hanging_allocs if self._is_routed and is_planning else ()
         self._grants = state.grants(job.key) if is_planning else {}
+        self._database = state.databases.get(job, group) if group.postgres is not None else None
 
     def of_group(self, allocs: Iterable[AllocOutline]) -> GroupAvailability:
         """`allocs`: all of the group."""
@@ -127,7 +129,14 @@ class Assessor:
             instances=instances,
             absent_ingress=absent_ingress,
             handing_over=self._handing_over(allocs),
+            primary=self._primary(allocs),
         )
+
+    def _primary(self, allocs: list[AllocOutline]) -> str:
+        if self._database is None:
+            return ""
+        living = (alloc for alloc in allocs if not alloc.terminal)
+        return next((alloc.id for alloc in living if not self._state.databases.is_standby(alloc)), "")
 
     def _overdue(self, allocs: list[AllocOutline], instances: dict[str, Availability]) -> list[str]:
         """The available instances on which planned work must not rely, because their machines may have just failed."""
@@ -159,6 +168,23 @@ class Assessor:
 
     def of(self, alloc: AllocOutline) -> Availability:
         """The availability of an allocation that is not terminal."""
+        status = self._of_tasks(alloc)
+        if self._group.postgres is None or not status.is_serving:
+            return status
+        if self._spec(alloc).postgres is None:
+            # there can be no standby before it is replaced
+            return Availability.FAILING if self._purpose is Purpose.UPDATE else status
+        return status if self._takes_part(alloc) else Availability.STARTING
+
+    def _takes_part(self, alloc: AllocOutline) -> bool:
+        """Whether it is the database's primary, or follows that while one of the standbys could take over."""
+        if self._database is None:
+            return False
+        store = self._database.store
+        activity = store.activity(self._state.databases.member_of(self._database, alloc))
+        return activity is Activity.WRITING or (activity is Activity.STREAMING and bool(store.successors))
+
+    def _of_tasks(self, alloc: AllocOutline) -> Availability:
         if self._is_absent(alloc.node_id) or alloc.client_status is ClientStatus.UNKNOWN:
             return Availability.SUSPECTED
         # until its stop is carried out, it still serves

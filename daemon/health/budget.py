@@ -36,6 +36,7 @@ class Budget:
         self.wanted = group.wanted
         self.absent_ingress = group.absent_ingress
         self._handing_over = frozenset(group.handing_over)
+        self._primary = group.primary
         self._instances = dict(group.instances)
         self.counts = Counter(self._instances.values())
 
@@ -65,8 +66,12 @@ class Budget:
         return sum(self.counts[status] for status in changing)
 
     def ordered[A: AllocOutline](self, candidates: Iterable[A]) -> list[A]:
-        """The least available first. Equal ones keep their order."""
-        return sorted(candidates, key=lambda alloc: _RANK[self.status(alloc) or Availability.FAILING])
+        """The least available first, and a primary last. Equal ones keep their order."""
+
+        def rank(alloc: AllocOutline) -> tuple[bool, int]:
+            return alloc.id == self._primary, _RANK[self.status(alloc) or Availability.FAILING]
+
+        return sorted(candidates, key=rank)
 
     def reserve[A: AllocOutline](
         self, candidates: Iterable[A], max_parallel: int, *, awaits_starts: bool = False

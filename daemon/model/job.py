@@ -40,6 +40,7 @@ from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget, TaskSc
 from daemon.model.security.credentials import Identity, Secret
 from daemon.model.security.vault import Vault
 from daemon.model.storage.mounts import Mount
+from daemon.model.storage.postgres import Postgres
 from daemon.model.template import Template
 lazy from daemon.model.security.registry_login import CONTAINER_DRIVERS
 lazy from plugins.images import ImageOwner
@@ -266,7 +267,7 @@ class VersionTag(Wire, frozen=True, kw_only=True):
 class TaskGroup(Wire, frozen=True, kw_only=True):
     """Tasks that run together on one node, in `count` allocations."""
 
-    newer: ClassVar[dict[str, int]] = {"leaves_host_paths": 7}
+    newer: ClassVar[dict[str, int]] = {"leaves_host_paths": 7, "postgres": 7}
 
     name: str
     count: int = 1
@@ -305,6 +306,13 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     schedule: Schedule | None = None
     #: not in Nomad, batch only: one for each allocation index.
     inputs: tuple[str, ...] = ()
+    #: not in Nomad, in a service job.
+    postgres: Postgres | None = None
+
+    @property
+    def database_volume(self) -> str:
+        """With `postgres`, the name of its only volume."""
+        return next(request.source or request.name for request in self.volumes.values())
 
     @property
     def stop_limit_ns(self) -> int:

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 #: the commands of the top level that work in a namespace: those with commands below them, and the others.
 NAMESPACED_GROUPS = (
     "job", "alloc", "deployment", "eval", "image", "var", "env", "volume", "service", "intention", "registry", "vault",
-    "batch", "maintenance",
+    "batch", "maintenance", "db",
 )  # fmt: skip
 NAMESPACED_COMMANDS = (
     "deploy",

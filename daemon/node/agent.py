@@ -43,6 +43,7 @@ from daemon.node.collector import Collector
 from daemon.node.config import NodeConfig
 from daemon.node.consul.front import ConsulFront
 from daemon.node.csi.manager import CSIManager
+from daemon.node.databases import NodeDatabases
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.flush import Flusher
 from daemon.node.disk.localities import Localities
@@ -451,6 +452,9 @@ class NodeAgent:
             volumes=self._volumes,
             check_mounted=self._machine.volume_probe.check_mounted,
             csi=self._csi,
+            databases=NodeDatabases(
+                self._server, self.identity, config.state_path / "postgres", self.runners.values
+            ),
             fetch_disk=self._migration.fetch,
             uploads=self.uploads,
             holds=self.runners.__contains__,

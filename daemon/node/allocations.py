@@ -144,6 +144,9 @@ class Allocations:
         )
         here = [self._leave_of(self.runners[alloc_id], placed) for alloc_id in ids]
         if may_be_bound(placed.group):
+            here += [
+                runner.done for runner in self.runners.values() if _shares_database(runner.placed, placed)
+            ]
             here += [runner.done for runner in self.runners.values() if self._is_renamed_to(runner, placed)]
         return [*here, *self.handover.wait_events(alloc.id, placed.group.stop_limit_ns / NS_PER_S)]
 
@@ -448,3 +451,9 @@ class Handover:
             return []
         asyncio.get_running_loop().call_later(limit_s, released.set)
         return [released]
+
+
+def _shares_database(old: Placed, new: Placed) -> bool:
+    """The instances of a database are not bound to their volumes, so any earlier one may still be using this node's."""
+    is_earlier = old.job.key == new.job.key and old.alloc.create_index < new.alloc.create_index
+    return is_earlier and old.group.name == new.group.name and bool(old.group.postgres or new.group.postgres)

@@ -23,6 +23,7 @@ from daemon.server.controllers.autopilot.controller import AutopilotController
 from daemon.server.controllers.autoscaling.controller import Autoscaler
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.csi.controller import CSIController
+from daemon.server.controllers.databases.controller import DatabaseController
 from daemon.server.controllers.dependencies import DependencyController
 from daemon.server.controllers.deployments.controller import DeploymentController
 from daemon.server.controllers.deployments.probation_controller import ProbationController
@@ -110,6 +111,7 @@ class Leader:
         self.autopilot = add(AutopilotController(context, log_, me, pool))
         self.key_rotation = add(KeyRotation(context, encrypter))
         self.locks = add(Locks(context))
+        self.databases = add(DatabaseController(context, tokens))
         self.gc = add(GcController(context, config.server.job_gc_interval_s, Ages.of(config.server)))
         self.csi = add(CSIController(context))
         repositories = Repositories(context, tokens)

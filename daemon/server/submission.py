@@ -45,6 +45,7 @@ class Feature(IntEnum):
     #: templates, or `secret` or `vault` blocks.
     SECRETS = auto()
     VOLUMES = auto()
+    DATABASE = auto()
 
 
 class RevertWithValues(JobRequest, frozen=True, kw_only=True):
@@ -114,6 +115,8 @@ class Submission:
                 features.add(Feature.SERVICES)
             if group.volumes:
                 features.add(Feature.VOLUMES)
+            if group.postgres is not None:
+                features.add(Feature.DATABASE)
             for task in group.tasks:
                 if "image" in task.config or task.image_pin or task.artifacts or task.workspace:
                     features.add(Feature.IMAGES_OR_FILES)

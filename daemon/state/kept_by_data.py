@@ -20,8 +20,8 @@ def needs_its_node(state: State, job: Job, alloc: Allocation) -> bool:
     if job.colocate:
         return alloc.node_id in data_nodes(job, bindings, volumes)
     group = job.group(alloc.task_group)
-    if group is None:
-        return False
+    if group is None or group.postgres is not None:
+        return group is not None
     bound = {(binding.index, binding.node_id) for binding in bindings_in_force(job, group, bindings)}
     needed = {source_of(request, alloc.index) for request in group.volumes.values()}
     elsewhere = {volume.name for volume in volumes if volume.node_id != alloc.node_id}

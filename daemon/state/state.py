@@ -43,6 +43,7 @@ from daemon.state.apply.suspects import withdraw_dismissed
 from daemon.state.calendar import Calendar
 from daemon.state.changes import Changes
 from daemon.state.commands.base import SCHEMA
+from daemon.state.databases import Databases
 from daemon.state.job_index import Children, JobKey
 from daemon.state.key_table import KeyTable
 from daemon.state.private_network import PrivateNetworkView
@@ -222,6 +223,10 @@ class State:
     @property
     def routes(self) -> Routes:
         return Routes(self._tables)
+
+    @property
+    def databases(self) -> Databases:
+        return Databases(self._tables)
 
     @property
     def volumes(self) -> Volumes:

@@ -56,6 +56,7 @@ from daemon.model.security.vault import VaultGrant
 from daemon.model.server import AuthorityRecord, ServerRecord
 from daemon.model.storage.backup import BackupRepository
 from daemon.model.storage.csi import ControllerCall, CSIAttachment, CSIVolume
+from daemon.model.storage.database import Database
 from daemon.model.storage.snapshots import BackupWriter
 from daemon.model.storage.upload import TaskResult, Upload
 from daemon.model.storage.volume import DynamicVolume, JobBindings, ReservedRoom, VolumeClaim
@@ -209,10 +210,12 @@ class Tables:
             "registry_logins", SealedRegistryLogin, lambda row: row.key, "registry_logins", _FEW)
         self.encrypted_values = table("encrypted_values", EncryptedValue, lambda row: row.key, "encrypted_values")
         self.waiting_env = table("waiting_env", WaitingEnv, lambda row: row.key, "encrypted_values", _FEW)
+        self.databases = table("databases", Database, lambda row: row.key, "databases", _FEW)
         #: tables whose rows have a `secret` that a root key has encrypted.
         self.with_secrets: list[Table[str, Any]] = [
             self.tokens, self.auth_methods, self.authorities, self.csi_volumes, self.backup_repositories,
-            self.notifiers, self.ingress, self.certificates, self.registry_logins, self.encrypted_values]
+            self.notifiers, self.ingress, self.certificates, self.registry_logins, self.encrypted_values,
+            self.databases]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")

@@ -148,11 +148,16 @@ class Volumes:
         """The volumes that a drain moves off the node.
 
         Registered directories stay. So does a volume whose name exists on other nodes too, unless a job is
-        bound to it.
+        bound to it. A database gets a new standby instead.
         """
+        of_databases = {(row.namespace, row.volume) for row in self._tables.databases.values()}
         rows = [row for row in self.all() if not row.copy_of and row.state != DELETING]
         counts = Counter((row.namespace, row.name) for row in rows)
-        movable = (row for row in rows if row.node_id == node_id and row.plugin_id)
+        movable = (
+            row
+            for row in rows
+            if row.node_id == node_id and row.plugin_id and row.key[:2] not in of_databases
+        )
         return [row for row in movable if counts[row.namespace, row.name] == 1 or self.bound_jobs(row)]
 
     def find(self, prefix: str) -> list[DynamicVolume]:
@@ -289,13 +294,17 @@ class Volumes:
             names = [
                 volume.name
                 for request, volume in self.asked_for(job, group, alloc.node_id, alloc.index)
-                if request.binds
+                if request.binds and not volume.is_standby
             ]
+            index = alloc.index
+            if group.postgres is not None:
+                # for the day on which it loses that block
+                names, index = [name for name in names if name == group.database_volume], 0
             if group.sticky_node:
                 names.append("")  # the binding to host paths has no name
             for name in names:
-                found[group.name, alloc.index, name] = Binding(
-                    group=group.name, index=alloc.index, volume=name, node_id=alloc.node_id
+                found[group.name, index, name] = Binding(
+                    group=group.name, index=index, volume=name, node_id=alloc.node_id
                 )
         after = tuple(found.values())
         return None if after == before else replace(self._bindings_row(job), bindings=after)

@@ -162,6 +162,16 @@ def create_body(
     return body
 
 
+def launched(launcher: tuple[str, ...], body: dict[str, Any], image: dict[str, Any]) -> dict[str, list[str]]:
+    """The keys with which a launcher gets what the container would have run. `image`: its settings."""
+    if "Entrypoint" in body:
+        # an own entrypoint also takes the place of the image's command
+        words = [*filter(None, body["Entrypoint"]), *body.get("Cmd", ())]
+    else:
+        words = [*(image.get("Entrypoint") or ()), *(body.get("Cmd") or image.get("Cmd") or ())]
+    return {"Entrypoint": list(launcher), "Cmd": words}
+
+
 def _adapt_to_run(body: dict[str, Any], run: RunConfig) -> None:
     # Traefik finds containers by their labels, and must not take a run for an instance
     labels = {key: value for key, value in body["Labels"].items() if not key.startswith("traefik.")}

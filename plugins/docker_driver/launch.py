@@ -20,7 +20,14 @@ from msgspec.structs import replace
 from plugins.docker_driver import auth, podman_mounts, podman_rights, selinux
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
-from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create_body, joins_allocation
+from plugins.docker_driver.create import (
+    BEST_LOG,
+    LABEL_TASK,
+    USUAL_LOG,
+    create_body,
+    joins_allocation,
+    launched,
+)
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.facts import exposed_port, is_podman, start_error
 from plugins.docker_driver.images import Images
@@ -227,6 +234,9 @@ class Launcher:
             config = await self._with_image_port(task.id, config, image_id)
             await self._ensure_network(task, config, info)
             body = await asyncio.to_thread(self._body, name, task, config, image_id, info)
+            if task.launcher:
+                image = await self.engine.call(lambda client: client.inspect_image(image_id))
+                body |= launched(task.launcher, body, image.get("Config") or {})
             if is_podman(info):
                 await podman_rights.match_docker(self.engine, body, config)
             bound = [mount for mount in body["HostConfig"]["Mounts"] if mount["Type"] == "bind"]

@@ -20,6 +20,7 @@ from tests.chaos import (
     self_hosting,
     shipping,
     spreading,
+    standbys,
     teams,
     upgrading,
 )
@@ -90,6 +91,10 @@ RECIPES = {
     **_actions(_EVERYTHING, busy_app.busy_app),
     # last, because a spare machine would lack the new installation
     **_actions(_EVERYTHING, upgrading.upgrade),
+}
+RECIPES |= {
+    f"standby-{name}": Action(partial(standbys.standby_round, kinds), frozenset(_EVERYTHING.split()))
+    for name, kinds in {"all": list(standbys.KINDS), **{kind: [kind] for kind in standbys.KINDS}}.items()
 }
 BUSY = _actions(_EVERYTHING, busy_app.busy_releases)
 ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | BUSY | _actions("", operations.quiet)

@@ -147,7 +147,8 @@ class Kit:
     async def end_stopped(self) -> None:
         """The nodes report the end of all that was asked to stop."""
         for alloc in list(self.server.context.state.allocs()):
-            if alloc.server_terminal and not alloc.client_terminal:
+            is_heard = not self.server.context.state.node(alloc.node_id).lost
+            if alloc.server_terminal and not alloc.client_terminal and is_heard:
                 await self.report(self.nodes[alloc.node_id], alloc, ClientStatus.COMPLETE)
 
     async def purge(self, job_id: str, namespace: str = "default") -> None:

@@ -3,6 +3,7 @@
 lazy import shlex
 
 from daemon.api.allocs import ALLOC_GET
+from daemon.api.databases import DATABASE_STATUS
 from daemon.cli.connection.session import Session
 from daemon.cli.lookup import resolve, targets
 from daemon.model.alloc import Allocation
@@ -64,9 +65,21 @@ def _of_job(session: Session, stub: Job | JobStub, group: str, task: str) -> All
         raise NotFound(
             f'job "{stub.id}" has no allocation{where}{what}; `encamp job why {shlex.quote(stub.id)}` says why'
         )
-    return max(
-        found, key=lambda each: (each.client_status == "running", each.create_time_ns, each.create_index)
-    )
+    running = [each for each in found if each.client_status == "running"]
+    newest = max(running or found, key=lambda each: (each.create_time_ns, each.create_index))
+    return _primary(session, newest, running) or newest if len(running) > 1 else newest
+
+
+def _primary(session: Session, newest: Allocation, running: list[Allocation]) -> Allocation | None:
+    """None unless its group is a database with a standby."""
+    job = in_full(session, newest)[1]
+    group = job.group(newest.task_group) if job is not None else None
+    if group is None or group.postgres is None:
+        return None
+    named = {"job_id": newest.job_id, "namespace": newest.namespace, "group": group.name}
+    [database] = session.call(DATABASE_STATUS, **named).databases
+    alloc_ids = {instance.alloc_id for instance in database.instances if instance.is_primary}
+    return next((alloc for alloc in running if alloc.id in alloc_ids), None)
 
 
 def task_names(alloc: Allocation, job: Job | None) -> list[str]:

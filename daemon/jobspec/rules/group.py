@@ -23,6 +23,7 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.resources import Network, Port
 lazy from daemon.jobspec.rules.csi import check_request
+lazy from daemon.jobspec.rules.postgres import check_postgres
 lazy from daemon.jobspec.rules.volumes import VOLUME_NAME
 lazy from daemon.model.networking.addresses import parse_ip_without_zone
 lazy from daemon.model.storage.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS, anonymous_name
@@ -58,6 +59,8 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
     check_group_services(group, report)
     check_connect(job, group, report)
     _check_volumes(job, group, report)
+    if group.postgres is not None:
+        check_postgres(job, group, report)
 
 
 def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:

@@ -66,6 +66,7 @@ from daemon.model.runs.one_off import Schedule
 from daemon.model.scheduling.scaling import ScalingPolicy, ScalingTarget, TaskScaling
 from daemon.model.security.credentials import Identity, Secret, SecretConfig
 from daemon.model.security.vault import Vault
+from daemon.model.storage.postgres import Postgres
 from daemon.model.template import ChangeScript, Template, TemplateWait
 
 IN_PLACE, DESTRUCTIVE, CONDITIONAL = Update.IN_PLACE, Update.DESTRUCTIVE, Update.CONDITIONAL
@@ -739,6 +740,11 @@ SCHEDULE = job_block("schedule", Schedule, IN_PLACE,
     Key("cron", "The cron expression.", ALLOWED, default="required"),
     Key("time_zone", "The IANA time zone of the expression.", ALLOWED),
 )
+POSTGRES = job_block("postgres", Postgres, DESTRUCTIVE,
+    "The group's main task is a PostgreSQL server, which gets standbys and fails over.",
+    Key("standby", "How many standbys it has, each on a node of its own.", ALLOWED, default="required"),
+    Key("strict", "While no standby follows, commits wait.", ALLOWED),
+)
 GROUP = job_block("group", TaskGroup, IN_PLACE,
     "Tasks that run together on one node. Each copy of the group is an allocation.",
     Key("count", "How many allocations run.", ALLOWED),
@@ -771,6 +777,7 @@ GROUP = job_block("group", TaskGroup, IN_PLACE,
     Child("ephemeral_disk", EPHEMERAL_DISK), Child("secret", SECRET, field="", many=True, labels=1),
     Child("service", SERVICE, update=CONDITIONAL), Child("consul", CONSUL, field="", api="Consul"),
     Child("vault", VAULT, field=""), Child("schedule", SCHEDULE, own=True),
+    Child("postgres", POSTGRES, own=True),
     Child("meta", None, ALLOWED, update=CONDITIONAL,
         doc="Values that the group's tasks get as `NOMAD_META_<key>`. They override those of the job."),
     label="name",

@@ -87,6 +87,8 @@ class Attachment(Wire, frozen=True, kw_only=True):
     overlaps: str = ""
     #: it has the mode `bridge`, and takes part while its job changes to or from the mode `private`.
     is_guest: bool = False
+    #: only in a map: the group, if that has `postgres`. Only its primary is listed.
+    database: str = ""
 
     @property
     def segment_keys(self) -> list[tuple[str, str]]:

@@ -51,6 +51,8 @@ class GroupAvailability(Wire, frozen=True, kw_only=True):
     absent_ingress: str = ""
     #: only these instances still serve a route that is moving to another group.
     handing_over: tuple[str, ...] = ()
+    #: the primary of a database, which stops last.
+    primary: str = ""
 
 
 class Grant(Wire, frozen=True, kw_only=True):

@@ -201,6 +201,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     home: Home | None = None
     #: by group: the draining or ineligible nodes that take it, because its data keeps it there.
     closed_homes: dict[str, tuple[str, ...]] = {}
+    #: the groups with `postgres` that have a database, of which there can be standbys.
+    founded: tuple[str, ...] = ()
     #: the groups whose `depends_on` is not met.
     holds: dict[str, Hold] = {}
     #: by group, where instances may have to stop: their availability, by the rules of `update` and of `migrate`.

@@ -72,6 +72,19 @@ class Store(Wire, frozen=True, kw_only=True):
     #: Patroni's other keys.
     notes: dict[str, str] = {}
 
+    def activity(self, member: str) -> Activity:
+        return self.members[member].activity if member in self.members else Activity.STOPPED
+
+    @property
+    def is_writable(self) -> bool:
+        return self.activity(self.leader) is Activity.WRITING
+
+    @property
+    def successors(self) -> list[str]:
+        """The standbys that could take over now without a loss."""
+        recorded = self.sync.standbys if self.sync.leader == self.leader else ()
+        return [member for member in recorded if self.activity(member) is Activity.STREAMING]
+
     def is_safe(self, member: str) -> bool:
         """Whether it has every acknowledged commit."""
         return member in (self.sync.leader or self.primary, *self.sync.standbys)

@@ -37,7 +37,7 @@ MOUNT_FLAGS = ("ro", "rw", "noexec", "nosuid", "nodev", "noatime", "nodiratime")
 #: a volume that can be mounted. The others wait for their node, or were lost with it.
 READY = "ready"
 PENDING, UNAVAILABLE, DELETING = "pending", "unavailable", "deleting"
-UNFILLED = "unfilled"
+UNFILLED, STANDBY = "unfilled", "standby"
 VOLUME_STATES = (PENDING, READY, UNAVAILABLE, DELETING)
 #: the plugin that every node has.
 MKDIR = "mkdir"
@@ -201,6 +201,7 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
         "recorded_owner": 7,
         "awaits_first_backup": 7,
         "reinstated_from": 7,
+        "is_standby": 7,
     }
 
     id: str
@@ -253,6 +254,8 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     beside: str = ""
     #: the id of the last restore in place that has succeeded. Its node undoes the swap of any other.
     restored_in_place: str = ""
+    #: it has a standby of the database in the volume of the same name; see daemon/state/databases.py.
+    is_standby: bool = False
     #: read `kind` and `owner` instead: requests lack these, and so do all records until every server can store them.
     recorded_kind: VolumeKind | None = field(default=None, name="Kind")
     recorded_owner: str = field(default="", name="Owner")
@@ -322,6 +325,8 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
             return self.role.value
         if self.role is Role.UNFILLED and self.state == READY:
             return UNFILLED
+        if self.is_standby and self.state == READY:
+            return STANDBY
         return "offline" if self.is_offline else self.state
 
     def operating(self, **changes: Any) -> DynamicVolume:
@@ -521,6 +526,8 @@ def source_of(request: VolumeRequest, index: int) -> str:
 
 def bindings_in_force(job: Job, group: TaskGroup, bindings: Iterable[Binding]) -> list[Binding]:
     """The bindings that a group must obey: its own, or else those of a removed group, which may have been renamed."""
+    if group.postgres is not None:
+        return []  # any of its instances may take any of its volumes
     requests = [each for each in requests_of(job.id, group) if each.binds]
     by_index_and_volume: dict[tuple[int, str], list[Binding]] = {}
     for binding in bindings:
@@ -551,7 +558,7 @@ def data_nodes(
             if binding.index < group.count:
                 by_node.setdefault(binding.node_id, set()).add(binding.volume)
         for request in group.volumes.values() if group.is_wanted else ():
-            named = [volume for volume in volumes if volume.name == source_of(request, 0)]
+            named = [each for each in volumes if each.name == source_of(request, 0) and not each.is_standby]
             if len(named) == 1:
                 by_node.setdefault(named[0].node_id, set()).add(named[0].name)
     return by_node

@@ -17,6 +17,7 @@ from daemon.model.networking.consul import LocalAgent
 from daemon.model.networking.service import ServiceInstance
 from daemon.node.artifacts.fetcher import Fetcher
 from daemon.node.csi.manager import CSIManager
+from daemon.node.databases import NodeDatabases
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.disk.flush import Flusher
@@ -67,6 +68,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     mesh: Callable[[], Mesh]
     volumes: VolumeManager
     csi: CSIManager
+    databases: NodeDatabases
     #: fetches the data of an allocation's predecessor from its node, and reports progress to the callback.
     fetch_disk: Callable[[Placed, AllocLayout, Callable[[str], None]], Awaitable[None]]
     #: whether an allocation is on this node.

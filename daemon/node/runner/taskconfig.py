@@ -143,6 +143,7 @@ class Start:
     #: as in `TaskConfig`.
     has_run: bool = False
     resumes: TaskHandle | None = None
+    launcher: tuple[str, ...] = ()
 
 
 def task_id(alloc_id: str, task: str, attempt: int) -> str:
@@ -219,6 +220,7 @@ def build(
         devices=devices,
         logs=_logs(placed.job, task, layout),
         run=_run_config(placed.job),
+        launcher=start.launcher,
     )
 
 

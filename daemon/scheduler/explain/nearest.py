@@ -249,6 +249,7 @@ _VOLUME_LACKS = {
     "volume_state": 'host volume "{subject}" is not ready',
     "volume_mode": 'host volume "{subject}" does not offer the requested access and attachment mode',
     "volume_writer": 'another group writes to host volume "{subject}"',
+    "postgres": "the node already runs an instance of the database",
     "single_writer": "another allocation of the group is the single writer of the host volume",
     "volume_claim": 'the volume "{subject}" that the group has claimed is on another node',
 }
@@ -265,6 +266,7 @@ _SIMPLE = {
     "volume_state": 'see why host volume "{subject}" on {name} is not ready',
     "volume_mode": 'request host volume "{subject}" in a mode that it offers on {name}',
     "volume_writer": 'stop the other group that writes to "{subject}" on {name}, or request the volume read-only',
+    "postgres": "see `encamp db status`; each instance needs a node of its own",
     "single_writer": "create the volume on another node, lower the count, or request another access_mode",
     "volume_claim": 'free capacity on the node that has the claimed volume "{subject}"',
     "driver": "add a node with driver {subject}, or enable or install it on {name} ({nodes} would be feasible)",

@@ -24,6 +24,7 @@ from daemon.model.storage.local_data import may_have_anonymous_volume
 from daemon.model.storage.volume import (
     READY,
     SINGLE_WRITER,
+    STANDBY,
     Binding,
     DynamicVolume,
     VolumeClaim,
@@ -46,6 +47,7 @@ class GroupVolumes:
         """`ended`: the allocations that the plan stops in any case."""
         self._csi = CSIVolumes(input_.csi, fleet, ended) if input_.csi is not None else None
         self._allocs = input_.allocs
+        self._founded = input_.founded
         self.job = job
         self.fleet = fleet
         self.writers = input_.writers
@@ -134,6 +136,8 @@ class GroupVolumes:
 
     def single_writer(self, group: TaskGroup) -> list[DistinctHosts]:
         """A group that wants to be the only writer of a dynamic volume has one allocation on a node at most."""
+        if group.postgres is not None:
+            return [DistinctHosts("group", group.name, "postgres: each instance has a node of its own")]
         for request in group.volumes.values():
             is_single = request.access_mode == SINGLE_WRITER and not request.read_only
             if is_single and not request.per_alloc and request.source in self._volumes_by_name:
@@ -241,10 +245,11 @@ class GroupVolumes:
                 mask[row] = True
         return mask
 
-    def _readiness_checks(self, source: str) -> list[Check]:
+    def _readiness_checks(self, source: str, *, takes_standby: bool = False) -> list[Check]:
         """The checks that exclude the nodes whose dynamic volume of this name is not ready."""
         found = []
-        for status in sorted({each.status for each in self._volumes_by_name.get(source, ())} - {READY}):
+        usable = {READY, STANDBY} if takes_standby else {READY}
+        for status in sorted({each.status for each in self._volumes_by_name.get(source, ())} - usable):
             # a node that already runs this system job stays feasible. Otherwise the scheduler would stop the
             # allocation, which only the volume operation may do
             is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
@@ -294,7 +299,8 @@ class GroupVolumes:
             exclude("volume_sticky", f'host volume "{source}" is static, not for sticky use', static)
         if dynamic.any():
             key = (self.job.namespace, self.job.id, group.name)
-            checks += self._readiness_checks(source)
+            is_replicated = group.postgres is not None and group.name in self._founded
+            checks += self._readiness_checks(source, takes_standby=is_replicated)
             access, attachment = modes(request)
             unfit = self._nodes_with_dynamic(source, lambda volume: not volume.offers(request))
             exclude(

@@ -51,13 +51,19 @@ class GroupPass(GroupFacts):
     def _first(self) -> None:
         """A shortcut for a group without allocations, with the same result as `_compared`."""
         if self.deployment.open:
-            self.decision.fresh = list(range(self.group.count))
+            self.decision.held = self._awaiting_database()
+            self.decision.fresh = list(range(self.group.count - self.decision.held))
         else:
             self.decision.held = self.group.count
             self._canaries([], [])
         self.job.deployments.begin(
             self.group.name, self.deployment, self.group.count, ran=False, changing=False
         )
+
+    def _awaiting_database(self) -> int:
+        """How many instances cannot start yet, because they would be standbys of nothing."""
+        is_unfounded = self.group.postgres is not None and self.group.name not in self.job.input.founded
+        return max(0, self.group.count - 1) if is_unfounded else 0
 
     def _compared(self) -> None:
         job, group, deployment, decision = self.job, self.group, self.deployment, self.decision
@@ -268,6 +274,9 @@ class GroupPass(GroupFacts):
         if hold:
             decision.held += vacant
             return missing
+        standbys = min(vacant, self._awaiting_database())
+        decision.held += standbys
+        vacant -= standbys
         for alloc in _first(ended.now, vacant):
             vacant -= 1
             forced = alloc.desired_transition.force_reschedule

@@ -170,7 +170,7 @@ def warn_of_separate_backups(submission: Submission) -> Iterator[str]:
 def warn_of_replicas_with_one_volume(submission: Submission) -> Iterator[str]:
     job = submission.job
     for group in job.task_groups:
-        if group.count > 1 and group.uses_private_network and group.volumes:
+        if group.count > 1 and group.uses_private_network and group.volumes and group.postgres is None:
             names = [volume.name for volume in submission.state.volumes.of_job(job)]
             if shared := [name for name in common_volumes(group) if names.count(name) == 1]:
                 yield (

@@ -124,6 +124,7 @@ NAMED = {
     "Ingress.SetAcme": "acme.directory | acme.email acme.skip_check",
     "Ingress.SetUI": "route.host | route.tls route.allow",
     "Route.Retry": "host",
+    "Database.Handover": "job_id | group node force dry_run",
     "Job.SetMaintenance": "job_id | enabled allow",
     "Job.SetOutagePage": "job_id",
     "Notifier.Delete": "name",

@@ -62,6 +62,8 @@ from daemon.server.endpoints.storage.backup_targets import BackupTargetEndpoints
 from daemon.server.endpoints.storage.blobs import BlobEndpoints
 from daemon.server.endpoints.storage.csi import CSIEndpoints
 from daemon.server.endpoints.storage.data_rollback import DataRollbackEndpoints
+from daemon.server.endpoints.storage.database_store import DatabaseStoreEndpoints
+from daemon.server.endpoints.storage.databases import DatabaseEndpoints
 from daemon.server.endpoints.storage.purges import PurgeEndpoints
 from daemon.server.endpoints.storage.uploads import UploadEndpoints
 from daemon.server.endpoints.storage.volume_data import VolumeDataEndpoints
@@ -85,6 +87,8 @@ _SUBJECTS: tuple[type[Endpoints], ...] = (
     ConnectEndpoints,
     ConsulEndpoints,
     DataRollbackEndpoints,
+    DatabaseEndpoints,
+    DatabaseStoreEndpoints,
     DeploymentEndpoints,
     DiskEndpoints,
     EnvEndpoints,

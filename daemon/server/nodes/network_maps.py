@@ -63,10 +63,18 @@ class Maps:
     def _by_segment(self) -> dict[tuple[str, str], list[Attachment]]:
         by_segment = defaultdict(list)
         for member in self._network.members():
-            for attachment in member.attachments:
+            for attachment in map(self._with_role, member.attachments):
                 for key in attachment.segment_keys:
                     by_segment[key].append(attachment)
         return by_segment
+
+    def _with_role(self, attachment: Attachment) -> Attachment:
+        state = self._state
+        alloc = state.alloc(attachment.alloc_id) if len(state.table("databases")) else None
+        if alloc is None or state.databases.of_alloc(alloc) is None:
+            return attachment
+        is_listed = attachment.is_listed and not state.databases.is_standby(alloc)
+        return replace(attachment, database=alloc.task_group, is_listed=is_listed)
 
     @cached_property
     def _hosting_jobs(self) -> tuple[tuple[str, str], ...]:
@@ -88,6 +96,7 @@ class NetworkMaps:
         if (
             changes.reset
             or "network" in changes.tables
+            or "databases" in changes.tables
             or (self._is_enabled and _concerns_maps(self._state, changes))
         ):
             self._is_enabled = self._state.private_network.settings is not None

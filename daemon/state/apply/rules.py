@@ -8,6 +8,7 @@ from daemon.state.apply import (  # noqa: F401
     cluster,
     collect,
     csi,
+    databases,
     deployments,
     disruptions,
     drains,

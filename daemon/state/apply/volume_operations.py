@@ -97,7 +97,7 @@ def apply_switch(draft: Draft, command: VolumeSwitch) -> None:
         draft.changes.result = Conflict(f'the node of the copy has another volume "{taken}"')
         return
     for user in Volumes(draft.tables).users(records, leaving=True):
-        _end(draft, user)
+        stop_user(draft, user)
     _switch(draft, records)
     draft.put_evals(command.evaluations)
 
@@ -210,7 +210,7 @@ def _revert(draft: Draft, revert: JobRegister) -> str:
         return f"the job cannot be rolled back any more: {refusal.message}"
     for alloc in list(draft.tables.allocs.by_job(revert.job.key)):
         if not alloc.terminal:
-            _end(draft, alloc)
+            stop_user(draft, alloc)
     return ""
 
 
@@ -250,7 +250,7 @@ def _stop_users(
         job = draft.tables.jobs.get((user.namespace, user.job_id))
         if job is not None and job.is_one_off:
             if operation.kind != BACKUP:
-                _end(draft, user)
+                stop_user(draft, user)
             continue
         is_batch = job is not None and job.type in (JobType.BATCH, JobType.SYSBATCH)
         if is_batch and Step.STOP in operation.steps:
@@ -258,11 +258,11 @@ def _stop_users(
         group = volumes.group_of(user)
         must_end = is_leaving and (is_switch or group is None or ends_before_move(group))
         if must_end or not operation.pauses:
-            _end(draft, user)
+            stop_user(draft, user)
     return {user.job_id for user in users}
 
 
-def _end(draft: Draft, user: Allocation) -> None:
+def stop_user(draft: Draft, user: Allocation) -> None:
     """Stop an allocation for a volume operation, unless it is stopped already."""
     before = draft.tables.allocs.bare(user.id)
     if before is not None and not before.server_terminal:
@@ -312,7 +312,7 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
             superseded = replace(superseded, state=DELETING)
         for record in (current, superseded):
             draft.put(table, replace(record, revision=revision, modify_index=draft.index))
-        _move_bindings(draft, old, copy.node_id)
+        move_bindings(draft, old, copy.node_id)
 
 
 def _keep_swapped(draft: Draft, volume: DynamicVolume, copy: DynamicVolume) -> None:
@@ -350,7 +350,7 @@ def _move_path_bindings(draft: Draft, restored: Sequence[tuple[DynamicVolume, Dy
             draft.put(draft.tables.bindings, replace(row, bindings=bindings))
 
 
-def _move_bindings(draft: Draft, volume: DynamicVolume, node_id: str) -> None:
+def move_bindings(draft: Draft, volume: DynamicVolume, node_id: str) -> None:
     """Point the bindings to a volume at its new node."""
     rows = [row for row in draft.tables.bindings.values() if row.namespace == volume.namespace]
     for row in rows:

@@ -19,6 +19,7 @@ from daemon.model.storage.volume import (
     ACCESS_MODES,
     ATTACHMENT_MODES,
     READY,
+    STANDBY,
     VOLUME_STATES,
     Binding,
     DynamicVolume,
@@ -194,7 +195,7 @@ def refused(draft: Draft, job: Job, group: TaskGroup, node_id: str, index: int) 
     """Why an allocation may not use the volumes of that node now; "" when it may."""
     volumes = Volumes(draft.tables)
     for request, volume in volumes.asked_for(job, group, node_id, index):
-        if volume.status != READY:
+        if volume.status != READY and not (volume.status == STANDBY and group.postgres is not None):
             return f'volume "{volume.name}" ({volume.id}) is {volume.status}'
         if not request.read_only and shut_out(
             request, (job.namespace, job.id, group.name), volumes.writers(volume)

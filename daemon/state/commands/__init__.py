@@ -17,6 +17,7 @@ from daemon.state.commands.base import Command as Command
 from daemon.state.commands.batch import *
 from daemon.state.commands.cluster import *
 from daemon.state.commands.csi import *
+from daemon.state.commands.databases import *
 from daemon.state.commands.deployments import *
 from daemon.state.commands.env import *
 from daemon.state.commands.ingress import *

@@ -271,6 +271,11 @@ class PrivateNetwork:
             redirects=redirects.successors,
             links={alloc_id: self._link(alloc_id, lease.address) for alloc_id, lease in core.leases.items()},
             tunnel=TunnelPlan(self._key, core.tunnel_peers(place), mtus),
+            primaries={
+                (each.namespace, each.job_id, each.database): each.address
+                for each in core.directory.attachments
+                if each.database and each.is_listed
+            },
         )
 
     def _link(self, alloc_id: str, address: str) -> Link:

@@ -6,10 +6,11 @@ uplink fail separately: without the tunnel, the allocations of one node still re
 
 import json
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from types import MappingProxyType
 from typing import NamedTuple
 
 from daemon.node.network import kernel, links, programs
@@ -53,6 +54,8 @@ class RouterPlan(NamedTuple):
     #: by allocation id.
     links: Mapping[str, Link]
     tunnel: TunnelPlan
+    #: the addresses of the primaries of databases, by namespace, job and group.
+    primaries: Mapping[tuple[str, str, str], str] = MappingProxyType({})
 
 
 def overlap(subnet: str, names: Names, bridge: Bridge) -> str:
@@ -78,6 +81,8 @@ class Router:
         #: the links whose allocation's end this agent has set up.
         self._connected: dict[str, Link] = {}
         self._unreadable = 0
+        #: the last one that each database has had.
+        self._primaries: dict[tuple[str, str, str], str] = {}
 
     def is_current(self, plan: RouterPlan) -> bool:
         return plan == self._applied
@@ -93,6 +98,19 @@ class Router:
             before = None
         self._attempt("", lambda: self._apply(plan, before))
         self._forget_flows({address for address, _ in plan.redirects.items() ^ former_redirects.items()})
+        for database, address in plan.primaries.items():
+            former = self._primaries.get(database, address)
+            self._primaries[database] = address
+            if former != address:
+                self._disconnect(former, plan.links.values())
+
+    def _disconnect(self, address: str, links: Iterable[Link]) -> None:
+        """A client that awaits the response of a machine that has died would wait for hours."""
+        for namespace in filter(None, (link.namespace for link in links if link.address != address)):
+            try:
+                programs.run(*programs.entering(namespace), "ss", "--kill", "--tcp", "dst", address)
+            except NetworkProblem as problem:
+                log.warning("connections to the former primary %s stay open: %s", address, problem)
 
     def _forget_flows(self, addresses: set[str]) -> None:
         """The kernel remembers where a flow of UDP leads, for as long as its client sends."""

@@ -53,6 +53,9 @@ def router_rules(
         admit.append(f"{to_ended} {_FORWARD}")
         forward.append(f"{to_ended} reject with tcp reset")
     translate = _redirections(place, redirects.successors) if local else []
+    if instances := sorted(attachment.address for attachment in local if attachment.database):
+        # those of a database must reach each other, whatever their roles
+        translate.insert(0, f"ip saddr {_set(instances)} accept")
     if service_ports:
         targets = _set(f"{port} : {address}" for port, address in sorted(service_ports.items()))
         translate.append(

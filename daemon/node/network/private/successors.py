@@ -23,7 +23,9 @@ class Redirects(NamedTuple):
 
 
 def _owner(attachment: Attachment) -> str:
-    return f"{attachment.namespace}/{attachment.name}"
+    """All addresses of a database lead to its primary."""
+    name = f"{attachment.job_id}/{attachment.database}" if attachment.database else attachment.name
+    return f"{attachment.namespace}/{name}"
 
 
 def with_owners(owners: Mapping[str, str], attachments: Collection[Attachment]) -> dict[str, str]:
@@ -59,10 +61,8 @@ def redirects(
     redirected = {}
     for address, owner in owners.items():
         holder = holders.get(address)
-        if holder is None:
+        if holder is None or (not holder.is_listed and (owner in successors or holder.database)):
             redirected[address] = successors.get(owner, "")
-        elif not holder.is_listed and owner in successors:
-            redirected[address] = successors[owner]
     # an allocation that is only cut off, and not replaced, may return with its connections
     in_use = {attachment.address for attachment in attachments}
     ended = (

@@ -40,6 +40,11 @@ TASK_HOOKS = [
     HookEntry(".vault:VaultHook", lambda c: c.task.vault is not None, provides_secrets=True),
     HookEntry(".secrets:SecretHook", lambda c: c.task.secrets, provides_secrets=True),
     HookEntry(".encrypted_env:EncryptedEnvHook", lambda c: c.task.encrypted_env, provides_secrets=True),
+    HookEntry(
+        ".postgres:PostgresHook",
+        lambda c: c.placed().group.postgres and not c.task.lifecycle,
+        provides_secrets=True,
+    ),
     HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
     HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),
     HookEntry(".templates:TemplateHook", lambda c: c.task.templates, provides_secrets=True),

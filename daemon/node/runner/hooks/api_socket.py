@@ -48,15 +48,15 @@ class ApiSocketHook(TaskHook):
                 close_previous()
 
 
-def listen_in(folder: Folder) -> socket.socket:
+def listen_in(folder: Folder, name: str = API_SOCKET) -> socket.socket:
     """A listening socket that every user who can reach the folder may use. Raises: OSError."""
     with suppress(FileNotFoundError):
-        os.unlink(API_SOCKET, dir_fd=folder.fd)
+        os.unlink(name, dir_fd=folder.fd)
     with ExitStack() as undo:
         listening = undo.enter_context(socket.socket(socket.AF_UNIX))
         # the real path is often too long for the address of a socket
-        listening.bind(folder.path_of(API_SOCKET))
-        with folder.handle(API_SOCKET) as handle:
+        listening.bind(folder.path_of(name))
+        with folder.handle(name) as handle:
             facts = os.fstat(handle)
             # the task may have replaced it already
             if stat.S_ISSOCK(facts.st_mode) and facts.st_nlink == 1:

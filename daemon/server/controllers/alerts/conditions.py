@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from daemon.health.batch import START_NS, overdue_launch
+from daemon.health.databases import verdict_of
 from daemon.health.deadlines import Deadlines
 from daemon.health.job_health import Assessment, reverted_deployment, stuck_launch
 from daemon.health.migrations import Migration, running_migrations
@@ -63,6 +64,25 @@ def _of_assessment(
         deployment = state.latest_deployment(*key)
         if _has_waited_long(deployment, now_ns) and not _migrations(state, key, now_ns):
             yield about_job(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
+
+
+def of_databases(state: State) -> Iterator[Alert]:
+    """The replicated databases that take no writes, or could not lose their primary."""
+    for row in state.databases.all():
+        job, group = state.job(row.namespace, row.job_id), state.databases.group(row)
+        if job is None or job.stop or group is None or not group.count or not row.store.system_id:
+            continue
+        verdict = verdict_of(state, row)
+        if not verdict.is_protected:
+            text = "{} has no standby that could take over" if verdict.is_writable else "{} takes no writes"
+            yield about_job(
+                job.key,
+                "job/{}/database",
+                text,
+                group=row.group,
+                critical=not verdict.is_writable,
+                details=(verdict.text,),
+            )
 
 
 def without_ad_hoc_jobs(state: State, source: Callable[[], Iterable[Alert]]) -> Iterator[Alert]:

@@ -240,6 +240,7 @@ class AlertController(Controller):
             lambda: conditions.of_waits(state, self._waits, now_ns),
             lambda: conditions.of_jobs(state, healths, now_ns, self._isolate),
             lambda: conditions.of_rehearsals(state),
+            lambda: conditions.of_databases(state),
             self._failing_sets,
         )
         unseen_runs = partial(self.unseen_runs.alerts, state, healths, now_ns)

@@ -65,6 +65,7 @@ def placed(
     reasons = {node.id: why_not(node, wanted, others.of(node.id)) for node in nodes}
     if is_private and not wanted.node_id:
         reasons = {node.id: reasons[node.id] or _why_not_private(node, wanted) for node in nodes}
+    reasons |= {each.node_id: "it gets another of that name" for each in planned if each.name == wanted.name}
     good = [node for node in nodes if not reasons[node.id]]
     if not good:
         counts = Counter(reasons.values()).most_common(5)
@@ -208,6 +209,7 @@ def find_volume(state: State, namespace: str, text: str) -> DynamicVolume:
     in_namespace = (each for each in state.volumes.all() if each.namespace == (namespace or DEFAULT))
     may_be_id = len(text) >= _ID_MIN
     found = [each for each in in_namespace if each.name == text or (may_be_id and each.id.startswith(text))]
+    found = [each for each in found if not each.is_standby] or found
     if not found:
         raise NotFound(f"no volume has the name or id {text!r}; `encamp volume list` lists all")
     if len(found) > 1:

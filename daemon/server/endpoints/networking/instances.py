@@ -35,7 +35,7 @@ class InstanceEndpoints(Endpoints):
         ranked = []
         for outline in state.alloc_outlines(*job.key):
             is_running = outline.client_status is ClientStatus.RUNNING and not outline.terminal
-            if outline.task_group == group.name and is_running:
+            if outline.task_group == group.name and is_running and not state.databases.is_standby(outline):
                 gets_traffic = job.type is JobType.SYSTEM or not outline.is_canary
                 is_available = gets_traffic and assessor.of(outline).is_serving
                 ranked.append((is_available, outline.create_index, outline.id))

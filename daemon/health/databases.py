@@ -1,0 +1,66 @@
+"""Says in words whether a replicated database could lose a machine, and what to do if not. Pure."""
+
+import shlex
+from typing import NamedTuple
+
+from daemon.model.storage.database import Activity, Database
+from daemon.model.wording import some_names
+from daemon.state.state import State
+
+_OF_STANDBY = {
+    Activity.STOPPED: "does not run",
+    Activity.CLONING: "is copying the data",
+    Activity.WAITING: "gets nothing from the primary",
+    Activity.STREAMING: "is catching up",
+    Activity.WRITING: "is giving up its role",
+    Activity.DIVERGED: "waits for a new volume",
+}
+
+
+class Verdict(NamedTuple):
+    is_writable: bool
+    is_protected: bool
+    text: str
+
+
+def node_names(state: State, row: Database) -> dict[str, str]:
+    """By member."""
+    nodes = {member: state.node(volume.node_id) for member, volume in state.databases.volumes(row).items()}
+    return {
+        member: node.name if node is not None else "a node that is gone" for member, node in nodes.items()
+    }
+
+
+def verdict_of(state: State, row: Database) -> Verdict:
+    store, names = row.store, node_names(state, row)
+    target = shlex.quote(f"{row.job_id}/{row.group}")
+    logs = f"`encamp logs {target}` shows why"
+    if not store.system_id:
+        return Verdict(False, False, f"The database has not started with its standby setting yet; {logs}.")
+    if not store.is_writable:
+        return Verdict(False, False, _without_primary(row, names, target))
+    if successors := store.successors:
+        ready = some_names([names.get(member, member) for member in successors])
+        return Verdict(True, True, f"A failover to {ready} would lose nothing.")
+    group = state.databases.group(row)
+    is_strict = group is not None and group.postgres is not None and group.postgres.strict
+    effect = "Commits wait for a standby" if is_strict else "The primary has the only copy of new commits"
+    standbys = [
+        f"the standby on {name} {_OF_STANDBY[store.activity(member)]}"
+        for member, name in sorted(names.items())
+        if member != store.leader
+    ]
+    if not standbys:
+        return Verdict(not is_strict, False, f"{effect}, and no other node can take a standby; add a node.")
+    return Verdict(not is_strict, False, f"{effect}: {', '.join(standbys)}; {logs}.")
+
+
+def _without_primary(row: Database, names: dict[str, str], target: str) -> str:
+    store = row.store
+    if any(store.is_safe(member) for member in store.members):
+        return "There is no primary now, and an instance that has all commits is about to take over."
+    safe = [name for member, name in sorted(names.items()) if store.is_safe(member)]
+    awaited = "No instance is known to have all commits"
+    if safe:
+        awaited = f"It waits for {some_names(safe)}, which has all commits"
+    return f"There is no primary. {awaited}; `encamp db promote -force {target}` goes on with another."

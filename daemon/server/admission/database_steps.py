@@ -1,0 +1,61 @@
+"""The steps of admission for groups with a `postgres` block."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.job import Job, TaskGroup
+from daemon.model.storage.volume import DynamicVolume
+from daemon.server.controllers.databases.rules import original_volume, standby_volume
+from daemon.server.submission import Submission
+from daemon.state.state import State
+
+#: fewer cannot lose one, and still record a failover.
+_SERVERS_MIN = 3
+
+
+def count_instances(submission: Submission) -> Job:
+    def counted(group: TaskGroup) -> TaskGroup:
+        return replace(group, count=group.postgres.instances) if group.postgres and group.count else group
+
+    return replace(submission.job, task_groups=tuple(map(counted, submission.job.task_groups)))
+
+
+def require_own_count(submission: Submission) -> None:
+    """Raises: InvalidInput."""
+    for group in submission.job.task_groups:
+        if group.postgres is not None and group.count not in (0, group.postgres.instances):
+            raise InvalidInput(
+                f"{submission.job.id}/{group.name} is a database; change its `standby` instead"
+            )
+
+
+def check_machines(submission: Submission) -> Iterator[str]:
+    """Only for what is new, so that a release is possible while a machine is away."""
+    job, current, state = submission.job, submission.current, submission.state
+    for group in job.task_groups:
+        before = current.group(group.name) if current is not None else None
+        had = before.postgres.standby if before is not None and before.postgres is not None else 0
+        if group.postgres is None or group.postgres.standby <= had or len(group.volumes) != 1:
+            continue
+        if (servers := len(state.servers())) < _SERVERS_MIN:
+            yield (
+                f'the standby of "{group.name}" needs {_SERVERS_MIN} servers, and the cluster has {servers}; '
+                "`encamp cluster token -role server` adds one"
+            )
+        elif any(volume.name == group.database_volume for volume in state.volumes.of_job(job)):
+            yield from _check_volumes(state, job, group, group.postgres.standby - had)
+
+
+def _check_volumes(state: State, job: Job, group: TaskGroup, more: int) -> Iterator[str]:
+    planned: list[DynamicVolume] = []
+    try:
+        original = original_volume(state, job, group)
+        for _ in range(more):
+            planned.append(standby_volume(state, job, group, "", planned))
+    except Conflict as error:
+        yield f'"{group.name}" cannot get its standby: {error.message}'
+        return
+    if original.step:
+        yield f'the volume "{original.name}" {state.volumes.in_use(original)}'

@@ -1,0 +1,1 @@
+"""Replicated databases: their records, leases and standbys."""

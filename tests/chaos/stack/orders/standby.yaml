@@ -1,0 +1,3 @@
+services:
+  db:
+    x-encamp: {postgres: {standby: 1}}

@@ -1,0 +1,267 @@
+"""What the servers do for a database with a standby, in virtual time. The test plays the nodes and Patroni."""
+
+import asyncio
+
+import pytest
+
+from daemon.api import catalog as api
+from daemon.model.enums import NodeStatus
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.storage.database import (
+    LEASE_S,
+    Acquire,
+    Activity,
+    Ask,
+    Describe,
+    Initialize,
+    Leave,
+    Member,
+    Renew,
+    SetSync,
+    Sync,
+)
+from daemon.server.admission import database_steps
+from daemon.state.commands import NodeStatusUpdate
+from tests.support.spread_cluster import spread_cluster
+
+
+def db(settings="postgres: {standby: 1}", image="postgres"):
+    return f'db: {{image: {image}, restart: always, volumes: ["data:/data"], x-encamp: {{{settings}}}}}'
+
+
+class Site:
+    """An instance is named by its node."""
+
+    def __init__(self, cluster):
+        self.cluster, self.state = cluster, cluster.state
+        #: by node: what its Patroni repeats every second.
+        self.doing = {}
+
+    def alloc(self, node):
+        allocs = (each for each in self.state.allocs_by_job("default", "shop") if each.node_name == node)
+        return max(allocs, key=lambda each: each.create_index)
+
+    async def ask(self, node, change=None, position=0):
+        alloc = self.alloc(node)
+        ask = Ask(change=change, position=position)
+        return (
+            await self.cluster.as_node(alloc.node_id, api.NODE_ASK_STORE, alloc_id=alloc.id, ask=ask)
+        ).reply
+
+    async def keep_asking(self):
+        while True:
+            for node, activity in list(self.doing.items()):
+                await self.ask(node, Describe(member=Member(activity=activity)))
+                if activity is Activity.WRITING:
+                    await self.ask(node, Renew())
+            await asyncio.sleep(1)
+
+    async def record(self, primary, *standbys):
+        own = await self.ask(primary)
+        names = tuple([(await self.ask(node)).member for node in standbys])
+        sync = Sync(leader=own.member, standbys=names, index=own.store.sync.index)
+        assert not (await self.ask(primary, SetSync(sync=sync))).is_refused
+
+    async def found(self):
+        """Returns the nodes of the primary and the standby."""
+        [primary] = self.cluster.nodes("db")
+        for change in (Initialize(system_id="7"), Acquire()):
+            assert not (await self.ask(primary, change)).is_refused
+        self.doing[primary] = Activity.WRITING
+        await self.cluster.settle(3)
+        [standby] = set(self.cluster.nodes("db")) - {primary}
+        self.doing[standby] = Activity.STREAMING
+        await self.record(primary, standby)
+        await self.cluster.settle(5)
+        return primary, standby
+
+    async def fail_over(self, old, new):
+        del self.doing[old]
+        await asyncio.sleep(LEASE_S + 2)
+        assert not (await self.ask(new, Acquire())).is_refused
+        self.doing[new] = Activity.WRITING
+        await self.record(new)
+        await asyncio.sleep(2)
+
+    async def lose(self, node):
+        command = NodeStatusUpdate(time_ns=1, node_ids=(self.alloc(node).node_id,), status=NodeStatus.DOWN)
+        await self.cluster.kit.server.context.propose(command)
+
+    async def status(self):
+        [database] = (await self.cluster.call(api.DATABASE_STATUS, job_id="shop")).databases
+        return database
+
+    async def volumes(self):
+        listed = (await self.cluster.call(api.VOLUME_LIST)).volumes
+        return sorted((self.state.node(each.node_id).name, each.state) for each in listed)
+
+    async def alerts(self):
+        return [each for each in (await self.cluster.call(api.ALERT_LIST)).alerts if "database" in each.id]
+
+    async def reached(self):
+        found = await self.cluster.call(api.ALLOC_INSTANCES, job_id="shop", group="db")
+        return [instance.node_name for instance in found.instances]
+
+
+@pytest.fixture
+async def site(tmp_path, monkeypatch):
+    monkeypatch.setattr(database_steps, "_SERVERS_MIN", 1)
+    async with spread_cluster(tmp_path) as cluster:
+        for name in ("n1", "n2", "n3"):
+            await cluster.add(name)
+        site = Site(cluster)
+        asking = asyncio.create_task(site.keep_asking())
+        yield site
+        assert not asking.done()
+        asking.cancel()
+        await asyncio.wait([asking])
+
+
+@pytest.fixture
+async def pair(site):
+    await site.cluster.deploy(db())
+    return await site.found()
+
+
+async def test_a_running_database_stays_on_its_volume_and_then_gets_its_standby(site):
+    await site.cluster.deploy(db(""))
+    [home] = site.cluster.nodes("db")
+    plain = site.alloc(home)
+    await site.cluster.deploy(db())
+    assert site.cluster.nodes("db") == [home] and site.alloc(home).id != plain.id
+    primary, standby = await site.found()
+    assert await site.volumes() == sorted([(home, "ready"), (standby, "standby")])
+    assert await site.reached() == [primary] and (await site.status()).is_protected
+    assert site.state.latest_deployment("default", "shop").status == "successful"
+    assert not await site.alerts()
+
+
+async def test_only_the_recorded_standby_gets_the_lock_and_only_after_the_lease(site, pair):
+    primary, standby = pair
+    assert (await site.ask(standby, Acquire())).is_refused
+    await site.record(primary)
+    assert (await site.ask(standby, SetSync(sync=Sync(leader="x")))).is_refused
+    [alert] = await site.alerts()
+    assert "only copy" in alert.details[0] and not alert.critical
+    del site.doing[primary]
+    await asyncio.sleep(LEASE_S - 2)
+    assert (await site.ask(standby)).store.leader
+    await asyncio.sleep(4)
+    assert (await site.ask(standby, Acquire())).is_refused
+    assert (await site.ask(primary, Renew())).is_refused
+    [alert] = await site.alerts()
+    assert alert.critical
+
+
+async def test_a_forced_promotion_says_what_it_gives_up(site, pair):
+    primary, standby = pair
+    with pytest.raises(Conflict, match="db switchover"):
+        await site.cluster.call(api.DATABASE_HANDOVER, job_id="shop", force=True)
+    await site.record(primary)
+    await site.ask(primary, position=5 << 20)
+    await site.ask(standby, position=2 << 20)
+    del site.doing[primary]
+    await asyncio.sleep(LEASE_S + 2)
+    assert f"waits for {primary}" in (await site.status()).verdict
+    plan = await site.cluster.call(api.DATABASE_HANDOVER, job_id="shop", force=True, dry_run=True)
+    assert plan.node_name == standby and f"only {primary} has, at least 3" in plan.loss
+    assert (await site.ask(standby, Acquire())).is_refused
+    await site.cluster.call(api.DATABASE_HANDOVER, job_id="shop", force=True)
+    assert not (await site.ask(standby, Acquire())).is_refused
+
+
+@pytest.mark.parametrize("is_purged", [False, True])
+async def test_without_the_key_the_database_goes_on_with_the_data_of_the_last_primary(site, pair, is_purged):
+    old, new = pair
+    volume_id = (await site.cluster.call(api.VOLUME_GET, id="shop-data")).volume.id
+    await site.fail_over(old, new)
+    assert await site.reached() == [new]
+    site.doing.clear()
+    if is_purged:
+        await site.cluster.call(api.JOB_DEREGISTER, id="shop", purge=True)
+        await site.cluster.settle()
+    await site.cluster.deploy(db(""))
+    assert site.cluster.nodes("db") == [new]
+    assert await site.volumes() == sorted([(new, "ready"), (old, "superseded")])
+    assert (await site.cluster.call(api.VOLUME_GET, id="shop-data")).volume.id == volume_id
+
+
+async def test_a_diverged_primary_keeps_its_data_and_starts_anew(site, pair):
+    old, new = pair
+    await site.fail_over(old, new)
+    before = site.alloc(old)
+    await site.ask(old, Describe(member=Member(activity=Activity.DIVERGED)))
+    await site.cluster.settle(3)
+    with pytest.raises(NotFound, match="was replaced"):
+        await site.cluster.as_node(before.node_id, api.NODE_ASK_STORE, alloc_id=before.id)
+    [standby] = set(site.cluster.nodes("db")) - {new}
+    assert await site.volumes() == sorted([(new, "ready"), (old, "superseded"), (standby, "standby")])
+
+
+async def test_the_standby_of_a_machine_that_stays_away_is_replaced(site, pair):
+    primary, standby = pair
+    del site.doing[standby]
+    await site.lose(standby)
+    await site.record(primary)
+    await asyncio.sleep(240)
+    assert await site.volumes() == sorted([(primary, "ready"), (standby, "unavailable")])
+    await site.cluster.settle(30)
+    assert set(site.cluster.nodes("db")) == {"n1", "n2", "n3"} - {standby}
+
+
+async def test_no_copy_is_given_up_while_there_is_no_primary(site, pair):
+    primary, standby = pair
+    await site.record(primary)
+    site.doing = {standby: Activity.WAITING}
+    await asyncio.sleep(900)
+    assert await site.volumes() == sorted([(primary, "ready"), (standby, "standby")])
+
+
+async def test_an_update_takes_the_standby_first_and_the_primary_only_when_that_follows_again(site, pair):
+    primary, standby = pair
+    del site.doing[standby]
+    await site.ask(standby, Describe(member=Member(activity=Activity.STREAMING)))
+    job, _ = site.cluster.converted(db(image="postgres2"))
+    await site.cluster.kit.run(job)
+    await asyncio.sleep(1)
+    await site.ask(standby, Leave())
+    await site.record(primary)
+    await site.cluster.settle()
+    site.doing[standby] = Activity.STREAMING
+    await site.cluster.settle()
+    assert (site.alloc(primary).job_version, site.alloc(standby).job_version) == (0, 1)
+    await site.record(primary, standby)
+    await site.cluster.settle()
+    assert site.alloc(primary).job_version == 1
+
+
+async def test_a_drain_asks_for_a_switchover_and_then_moves_the_standby(site, pair):
+    primary, standby = pair
+    before = site.alloc(primary)
+    await site.cluster.drain(primary, drain_spec=api.DrainSpec(move_volumes=True))
+    reply = await site.ask(standby)
+    assert reply.store.handover.candidate == reply.member and not site.alloc(primary).terminal
+    del site.doing[primary]
+    await site.ask(primary, Leave())
+    assert not (await site.ask(standby, Acquire())).is_refused
+    site.doing[standby] = Activity.WRITING
+    await site.cluster.settle()
+    assert set(site.cluster.nodes("db")) == {"n1", "n2", "n3"} - {primary}
+    assert site.state.node(before.node_id).drain_strategy is None
+
+
+async def test_an_instance_reaches_the_store_only_through_its_own_node(site, pair):
+    primary, standby = map(site.alloc, pair)
+    for operation in (api.NODE_ASK_STORE, api.NODE_BRIEF_INSTANCE):
+        with pytest.raises(NotFound):
+            await site.cluster.as_node(standby.node_id, operation, alloc_id=primary.id)
+
+
+async def test_what_the_cluster_lacks_is_refused_before_anything_changes(site, monkeypatch):
+    await site.cluster.deploy(db(""))
+    with pytest.raises(InvalidInput, match="cannot get its standby: no node can take"):
+        await site.cluster.deploy(db("postgres: {standby: 3}"))
+    monkeypatch.undo()
+    with pytest.raises(InvalidInput, match="needs 3 servers, and the cluster has 1"):
+        await site.cluster.deploy(db())
+    assert site.state.job("default", "shop").version == 0 and len(await site.volumes()) == 1
