@@ -39,6 +39,8 @@ class ImageFacts(msgspec.Struct, frozen=True, kw_only=True):
     content: str
     digest: str = ""
     volumes: tuple[str, ...] = ()
+    #: its variable PG_MAJOR, which the official images of PostgreSQL have.
+    postgres_major: str = ""
 
 
 class KeptImage(msgspec.Struct, frozen=True, kw_only=True):

@@ -26,7 +26,9 @@ def facts_of(arch: str, layers: Iterable[str], settings: Mapping[str, Any], dige
     if "Healthcheck" in given:
         given["Healthcheck"] = {key: value for key, value in given["Healthcheck"].items() if value}
     described = json.dumps([arch, list(layers), given], sort_keys=True)
+    variables = dict(entry.partition("=")[::2] for entry in given.get("Env", ()))
     return ImageFacts(
+        postgres_major=variables.get("PG_MAJOR", ""),
         arch=arch,
         content=hashlib.sha256(described.encode()).hexdigest(),
         digest=digest,

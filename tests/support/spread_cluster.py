@@ -67,7 +67,11 @@ class Cluster:
             image = task.config["image"]
             volumes = ("/var/lib/x",) if image.startswith("keeping") else ()
             contents = {"amd64": image.encode().hex().ljust(64, "0")}
-            return replace(task, image_pin=ImagePin(image=image, contents=contents, volumes=volumes))
+            pin = ImagePin(image=image, contents=contents, volumes=volumes)
+            if image.startswith("postgres:"):
+                major = image.removeprefix("postgres:").partition(".")[0]
+                pin = replace(pin, volumes=("/var/lib/postgresql/data",), postgres_major=major)
+            return replace(task, image_pin=pin)
 
         return replace(result.job, namespace="default").with_tasks(pinned), result.plan
 

@@ -81,9 +81,10 @@ def promote(session: Session, target: str, force: bool, node: str, yes: bool) ->
 
 def _await_primary(session: Session, named: dict[str, Any], handover: api.HandoverResponse) -> int:
     """Returns the exit code."""
+    named = named | {"group": handover.group}
     until_s = time.monotonic() + _HANDOVER_S
     while True:
-        [database] = session.call(api.DATABASE_STATUS, **named | {"group": handover.group}).databases
+        [database] = session.call(api.DATABASE_STATUS, **named).databases
         primaries = {each.node_name for each in database.instances if each.is_primary}
         if database.is_writable and handover.node_name in primaries:
             session.console.line(clean(f"The primary is now on {handover.node_name}."))

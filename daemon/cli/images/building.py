@@ -109,6 +109,7 @@ class Built:
             upload=upload,
             is_built=True,
             bases=self.bases,
+            postgres_major=self.variants[0].facts.postgres_major,
         )
 
 

@@ -17,7 +17,7 @@ from daemon.cli.terminal.meter import Meter
 from daemon.cli.terminal.text import clean
 from daemon.model.base import decode
 from daemon.model.errors import InvalidInput, Unavailable
-from daemon.model.job import Job, Task
+from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.releases.pins import ImagePin
 from plugins.image_names import DEFAULT_TAG, split_image
 from plugins.images import UPLOAD_SCHEME
@@ -55,9 +55,14 @@ class Pinner:
             except NoImage as error:
                 raise self.refusal(known, error) from None
             pins[known.group, known.task] = pin
-        return self._job.with_tasks(
-            lambda group, task: replace(task, image_pin=pins.get((group.name, task.name), task.image_pin))
-        )
+
+        def pinned(group: TaskGroup, task: Task) -> Task:
+            pin = pins.get((group.name, task.name), task.image_pin)
+            if pin is not None and group.postgres is None:
+                pin = replace(pin, postgres_major="")
+            return replace(task, image_pin=pin)
+
+        return self._job.with_tasks(pinned)
 
     def refusal(self, known: TaskImage, error: NoImage) -> InvalidInput:
         return prefetch.refusal(self._job, known, str(error))

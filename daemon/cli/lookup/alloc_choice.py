@@ -76,8 +76,8 @@ def _primary(session: Session, newest: Allocation, running: list[Allocation]) ->
     group = job.group(newest.task_group) if job is not None else None
     if group is None or group.postgres is None:
         return None
-    named = {"job_id": newest.job_id, "namespace": newest.namespace, "group": group.name}
-    [database] = session.call(DATABASE_STATUS, **named).databases
+    found = session.call(DATABASE_STATUS, job_id=newest.job_id, namespace=newest.namespace, group=group.name)
+    [database] = found.databases
     alloc_ids = {instance.alloc_id for instance in database.instances if instance.is_primary}
     return next((alloc for alloc in running if alloc.id in alloc_ids), None)
 

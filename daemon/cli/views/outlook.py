@@ -38,6 +38,8 @@ def _volumes(group: GroupOutlook) -> str:
 def _on_loss(group: GroupOutlook) -> str:
     if group.on_loss is OnLoss.CONTINUES:
         text = "keeps running"
+    elif group.on_loss is OnLoss.FAILS_OVER:
+        text = "goes on within 30 s, and loses no commit"
     elif group.may_get_volume:
         text = "starts on another node, unless its image has a VOLUME"
     elif group.on_loss is OnLoss.REPLACED:

@@ -14,7 +14,7 @@ lazy from plugins.images import ImageOwner, PinnedImage
 class ImagePin(Wire, frozen=True, kw_only=True):
     """With neither `digest` nor `upload`, only the nodes that have the image can run it."""
 
-    newer: ClassVar[dict[str, int]] = {"bases": 7}
+    newer: ClassVar[dict[str, int]] = {"bases": 7, "postgres_major": 7}
 
     #: the name in the task's `config`. The pin does not apply to any other.
     image: str = ""
@@ -34,6 +34,8 @@ class ImagePin(Wire, frozen=True, kw_only=True):
     is_built: bool = False
     #: by architecture, what identifies the base image of that build; empty: it is not known.
     bases: dict[str, str] = {}
+    #: only in a group with `postgres`: the image's major version; "": it is not known.
+    postgres_major: str = ""
 
     @property
     def short(self) -> str:

@@ -8,6 +8,8 @@ from daemon.model.base import Wire
 class OnLoss(StrEnum):
     #: an instance on another node goes on.
     CONTINUES = "continues"
+    #: a standby takes over.
+    FAILS_OVER = "fails-over"
     #: it is down until it has started on another node.
     REPLACED = "replaced"
     #: it is down until its node returns.

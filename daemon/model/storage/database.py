@@ -61,6 +61,8 @@ class Store(Wire, frozen=True, kw_only=True):
 
     #: PostgreSQL's identifier of the data. None: there is none yet; "": it is being created.
     system_id: str | None = None
+    #: the version of PostgreSQL that has written it.
+    major: str = ""
     #: the holder of the lock.
     leader: str = ""
     leader_index: int = 0
@@ -135,9 +137,10 @@ class Describe(Wire, frozen=True, kw_only=True, tag=True):
 
 
 class Initialize(Wire, frozen=True, kw_only=True, tag=True):
-    """Set `Store.system_id`."""
+    """Say which data the database has."""
 
     system_id: str | None = None
+    major: str = ""
 
 
 class SetSync(Wire, frozen=True, kw_only=True, tag=True):
@@ -176,7 +179,7 @@ def changed(store: Store, member: str, change: Change, index: int) -> Store | No
         case Describe():
             return replace(store, members=store.members | {member: change.member})
         case Initialize() if member == store.primary and not store.system_id:
-            return replace(store, system_id=change.system_id)
+            return replace(store, system_id=change.system_id, major=change.major)
         case SetSync() if is_leader and change.sync.index == store.sync.index:
             return replace(store, sync=replace(change.sync, index=index))
         case EndHandover() if change.index == store.handover.index:

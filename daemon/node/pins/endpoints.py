@@ -74,6 +74,7 @@ class ImageEndpoints:
             contents={facts.arch: facts.content},
             digest=facts.digest,
             volumes=facts.volumes,
+            postgres_major=facts.postgres_major,
             was_running=bool(wish.alloc_id),
             node_id="" if wish.alloc_id else request.id,
         )

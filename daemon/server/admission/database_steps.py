@@ -1,6 +1,7 @@
 """The steps of admission for groups with a `postgres` block."""
 
 from collections.abc import Iterator
+from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
@@ -13,6 +14,8 @@ from daemon.state.state import State
 
 #: fewer cannot lose one, and still record a failover.
 _SERVERS_MIN = 3
+#: the official images have a VOLUME there.
+_HOME = "/var/lib/postgresql"
 
 
 def count_instances(submission: Submission) -> Job:
@@ -28,6 +31,24 @@ def require_own_count(submission: Submission) -> None:
         if group.postgres is not None and group.count not in (0, group.postgres.instances):
             raise InvalidInput(
                 f"{submission.job.id}/{group.name} is a database; change its `standby` instead"
+            )
+
+
+def check_images(submission: Submission) -> Iterator[str]:
+    """By their pins. An instance checks the rest before it touches its data."""
+    job = submission.job
+    for group in job.task_groups:
+        pin = next((task.image_pin for task in group.tasks if task.lifecycle is None), None)
+        if group.postgres is None or pin is None:
+            continue
+        row = submission.state.databases.get(job, group)
+        major = row.store.major if row is not None else ""
+        if not any(PurePosixPath(path).is_relative_to(_HOME) for path in pin.volumes):
+            yield f'"{group.name}" can have a standby only with an official image of PostgreSQL, or one derived from it'
+        elif pin.postgres_major and major and pin.postgres_major != major:
+            yield (
+                f'"{group.name}" has data of PostgreSQL {major}, which {pin.image} cannot open; '
+                "`encamp help postgres` shows the way to a new major version"
             )
 
 
@@ -53,7 +74,7 @@ def _check_volumes(state: State, job: Job, group: TaskGroup, more: int) -> Itera
     try:
         original = original_volume(state, job, group)
         for _ in range(more):
-            planned.append(standby_volume(state, job, group, "", planned))
+            planned.append(standby_volume(state, job, group, original, planned))
     except Conflict as error:
         yield f'"{group.name}" cannot get its standby: {error.message}'
         return

@@ -108,7 +108,9 @@ Upload.Put                          register-job                 operator
 Upload.Read                         register-job                 operator
 Upload.Survey                       register-job                 operator
 Upload.Write                        register-job                 operator
+Node.AskStore                       -                            node
 Node.AwaitRelease                   -                            node
+Node.BriefInstance                  -                            node
 Node.WatchIngress                   -                            node
 Node.ReportLoad                     -                            node
 Notifier.Compare                    cluster:manage               operator
@@ -155,6 +157,8 @@ ClientVolume.Import                 -
 ClientVolume.Read                   -
 Connect.Rotate                      keyring:rotate               operator
 Connect.Status                      read-job                     operator reader
+Database.Handover                   register-job                 operator
+Database.Status                     read-job                     operator reader
 Deployment.Allocations              read-job                     operator reader
 Deployment.Fail                     fail-deployment              operator
 Deployment.GetDeployment            read-job                     operator reader

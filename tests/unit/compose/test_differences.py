@@ -63,6 +63,10 @@ RARE_KEYS = [
     ),
     one("build: {args: [a=b], labels: [a=b], additional_contexts: [a=b], extra_hosts: [a=b]}"),
     one("build: {secrets: [s]}"),
+    one(
+        "volumes: ['v:/a']\nx-encamp: {postgres: {standby: 1, strict: true}}",
+        "volumes: {v: }\nx-encamp: {spread: true}",
+    ),
     one("x-encamp: {once: true, timeout: 10m, fail_on_oom: false}"),
     one("x-encamp: {cron: '@daily', time_zone: Asia/Tokyo}"),
     one("", "x-encamp: {backup: {target: a, cron: '0 4 * * *', time_zone: Europe/Paris, keep: {last: 1}}}"),

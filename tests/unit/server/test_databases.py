@@ -13,6 +13,7 @@ from daemon.model.storage.database import (
     Activity,
     Ask,
     Describe,
+    EndHandover,
     Initialize,
     Leave,
     Member,
@@ -20,13 +21,15 @@ from daemon.model.storage.database import (
     SetSync,
     Sync,
 )
+from daemon.model.write import WriteId
 from daemon.server.admission import database_steps
 from daemon.state.commands import NodeStatusUpdate
 from tests.support.spread_cluster import spread_cluster
 
 
-def db(settings="postgres: {standby: 1}", image="postgres"):
-    return f'db: {{image: {image}, restart: always, volumes: ["data:/data"], x-encamp: {{{settings}}}}}'
+def db(settings="postgres: {standby: 1}", image="postgres:17"):
+    volumes = '["data:/var/lib/postgresql/data"]'
+    return f"db: {{image: '{image}', restart: always, volumes: {volumes}, x-encamp: {{{settings}}}}}"
 
 
 class Site:
@@ -65,7 +68,7 @@ class Site:
     async def found(self):
         """Returns the nodes of the primary and the standby."""
         [primary] = self.cluster.nodes("db")
-        for change in (Initialize(system_id="7"), Acquire()):
+        for change in (Initialize(system_id="7", major="17"), Acquire()):
             assert not (await self.ask(primary, change)).is_refused
         self.doing[primary] = Activity.WRITING
         await self.cluster.settle(3)
@@ -221,7 +224,7 @@ async def test_an_update_takes_the_standby_first_and_the_primary_only_when_that_
     primary, standby = pair
     del site.doing[standby]
     await site.ask(standby, Describe(member=Member(activity=Activity.STREAMING)))
-    job, _ = site.cluster.converted(db(image="postgres2"))
+    job, _ = site.cluster.converted(db(image="postgres:17.2"))
     await site.cluster.kit.run(job)
     await asyncio.sleep(1)
     await site.ask(standby, Leave())
@@ -265,3 +268,29 @@ async def test_what_the_cluster_lacks_is_refused_before_anything_changes(site, m
     with pytest.raises(InvalidInput, match="needs 3 servers, and the cluster has 1"):
         await site.cluster.deploy(db())
     assert site.state.job("default", "shop").version == 0 and len(await site.volumes()) == 1
+
+
+@pytest.mark.parametrize(
+    ("image", "why"), [("postgres:18", "data of PostgreSQL 17"), ("redis", "official image")]
+)
+async def test_an_image_that_cannot_open_the_data_is_refused(site, pair, image, why):
+    with pytest.raises(InvalidInput, match=why):
+        await site.cluster.deploy(db(image=image))
+
+
+async def test_the_plan_shows_both_nodes_before_there_is_a_volume(site):
+    [group] = (await site.cluster.plan(db())).outlook
+    assert len(set(group.nodes)) == 2 and group.on_loss == "fails-over"
+
+
+async def test_a_repeated_switchover_asks_only_once(site, pair):
+    request = {"job_id": "shop", "write_id": WriteId(writer="laptop", number=1)}
+    await site.cluster.call(api.DATABASE_HANDOVER, **request)
+    asked = (await site.ask(pair[1])).store.handover
+    await site.fail_over(*pair)
+    await site.ask(pair[1], EndHandover(index=asked.index))
+    site.doing[pair[0]] = Activity.STREAMING
+    await site.record(*reversed(pair))
+    await site.cluster.settle()
+    await site.cluster.call(api.DATABASE_HANDOVER, **request)
+    assert not (await site.ask(pair[1])).store.handover.candidate

@@ -131,5 +131,6 @@ class DatabaseController(Controller):
         elif len(volumes) < group.postgres.instances and not job.stop:
             # the database's status and its alert say that no node can take one
             with suppress(Conflict):
-                volume = rules.standby_volume(state, job, group, context.ids.new())
+                original = rules.original_volume(state, job, group)
+                volume = replace(rules.standby_volume(state, job, group, original), id=context.ids.new())
                 await context.propose(VolumesPut(time_ns=now_ns, volumes=(volume,)))

@@ -33,12 +33,11 @@ def original_volume(state: State, job: Job, group: TaskGroup) -> DynamicVolume:
 
 
 def standby_volume(
-    state: State, job: Job, group: TaskGroup, volume_id: str, planned: Sequence[DynamicVolume] = ()
+    state: State, job: Job, group: TaskGroup, original: DynamicVolume, planned: Sequence[DynamicVolume] = ()
 ) -> DynamicVolume:
-    """An empty volume on another node that suits the group. Raises: Conflict."""
-    original = original_volume(state, job, group)
+    """An empty volume on another node that suits the group. It has no id yet. Raises: Conflict."""
     wanted = DynamicVolume(
-        id=volume_id,
+        id="",
         name=original.name,
         namespace=original.namespace,
         node_id="",
@@ -77,7 +76,7 @@ def to_retire(state: State, row: Database, job: Job, group: TaskGroup, idle_s: C
 
 def _has_spare_node(state: State, job: Job, group: TaskGroup) -> bool:
     with suppress(Conflict):
-        standby_volume(state, job, group, "")
+        standby_volume(state, job, group, original_volume(state, job, group))
         return True
     return False
 

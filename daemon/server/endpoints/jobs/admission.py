@@ -104,6 +104,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Change(oom_default.fail_on_oom_by_default),
     Check(job_steps.check_specification),
     Change(database_steps.count_instances, only=Feature.DATABASE),
+    Check(database_steps.check_images, only=Feature.DATABASE),
     Check(database_steps.check_machines, only=Feature.DATABASE),
     Check(pins.check_pins, only=Feature.IMAGES_OR_FILES),
     Check(pins.check_uploaded_images, (Purpose.REGISTER, Purpose.VALIDATE), only=Feature.IMAGES_OR_FILES),

@@ -6,10 +6,12 @@ the rest. So the outlook comes from a second dry run, of a job that changes ever
 
 from collections import defaultdict
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 
 from msgspec.structs import replace
 
 from daemon.fleet.fleet import Fleet
+from daemon.model.errors import Conflict
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
 from daemon.model.scheduling.outlook import GroupOutlook, OnLoss
@@ -25,6 +27,7 @@ from daemon.model.storage.volume import (
     bindings_in_force,
 )
 from daemon.scheduler.fit.feasible import suited
+from daemon.server.controllers.databases.rules import standby_volume
 from daemon.server.controllers.volumes.placement import placed
 from daemon.state.state import State
 
@@ -117,6 +120,10 @@ def _of_group(
     nodes = tuple(sorted(node.name for node in map(state.node, node_ids) if node is not None))
     if job.ends(group) or not nodes:
         return GroupOutlook(group=group.name, nodes=nodes)
+    if group.postgres is not None:
+        return GroupOutlook(
+            group=group.name, nodes=_of_database(state, job, group, volumes), on_loss=OnLoss.FAILS_OVER
+        )
     bindings = bindings_in_force(job, group, state.volumes.bindings(*job.key))
     holding = {binding.volume for binding in bindings if binding.volume}
     holding |= {volume.name for volume in volumes if volume.name in common_volumes(group)}
@@ -139,6 +146,18 @@ def _of_group(
         is_held_together=is_on_one_node and len(node_ids) > 1 and bool(holding),
         may_get_volume=on_loss is OnLoss.REPLACED and may_have_anonymous_volume(group),
     )
+
+
+def _of_database(
+    state: State, job: Job, group: TaskGroup, volumes: Sequence[DynamicVolume]
+) -> tuple[str, ...]:
+    """The nodes of its volumes, also of those that its standbys have yet to get."""
+    assert group.postgres is not None
+    own = [volume for volume in volumes if volume.name == group.database_volume]
+    with suppress(Conflict):
+        while own and len(own) < group.postgres.instances:
+            own.append(standby_volume(state, job, group, own[0], planned=own))
+    return tuple(sorted(node.name for volume in own if (node := state.node(volume.node_id)) is not None))
 
 
 def _dependencies(job: Job, name: str) -> set[str]:

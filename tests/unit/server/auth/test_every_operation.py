@@ -48,7 +48,7 @@ LEAST = {
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.MeetForFreeze Node.ReportUnlistedVolume
         Agent.SuspendTasks ClientNetwork.Check ClientNetwork.Status Node.ReportNetwork Node.WatchNetwork
-        Node.PublicAddresses Node.AwaitRelease
+        Node.PublicAddresses Node.AwaitRelease Node.AskStore Node.BriefInstance
         Node.RegistryCredentials Node.ReadEncryptedEnv Node.WriteResult
         Node.GetUpload Node.ReadBlob Server.BlobBacklog Server.HoldBlobs Server.ReadBlob Server.WriteBlobs
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
@@ -64,7 +64,7 @@ LEAST = {
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Image.Check Job.CompareSource Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
-        Upload.Get Upload.List Env.List Batch.Status
+        Upload.Get Upload.List Env.List Batch.Status Database.Status
         Job.LatestDeployment Job.Launches Job.Outcome Job.Releases Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",
@@ -75,7 +75,7 @@ LEAST = {
     "plan-job": "Job.Plan",
     "read-job revert-job": "Job.PlanRollback",
     "register-job": """HostVolume.Release Job.Lock Job.Register Rollout.Stage Route.Retry
-        Job.SetMaintenance Job.SetOutagePage
+        Job.SetMaintenance Job.SetOutagePage Database.Handover
         Registry.List Registry.Login Registry.Logout Env.Change Env.Reveal Batch.JobFile
         Image.Hosts Image.Prepare Upload.Delete Upload.Put Upload.Read Upload.Survey Upload.Write""",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
@@ -146,7 +146,8 @@ OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI
     Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
-    Node.MeetForFreeze Node.ReportUnlistedVolume Node.AwaitRelease Node.KeptImages""".split()
+    Node.MeetForFreeze Node.ReportUnlistedVolume Node.AwaitRelease Node.KeptImages
+    Node.AskStore Node.BriefInstance""".split()
 ACL = AclSettings(enabled=True, token_min_expiration_ttl_s=1)
 
 

@@ -317,6 +317,8 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
             *("Ingress.Approve", "Ingress.SetAcme", "Ingress.SetUI", "Route.Retry"),
             # and tests/unit/server/controllers/ingress/test_absences.py these
             *("Job.SetMaintenance", "Job.SetOutagePage"),
+            # and tests/unit/server/test_databases.py this one
+            "Database.Handover",
             # and tests/unit/server/test_private_network.py these
             *("Network.Enable", "Network.Disable"),
             # a report states all that its node has, and one that was overtaken is refused
