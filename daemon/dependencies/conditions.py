@@ -70,6 +70,8 @@ def unmet(
     # after a failed deployment, the older version is what there is
     ready = running
     untouched = _untouched(state, job, group, running)
+    if untouched and group.postgres is not None:
+        needed = 1  # its clients need no standby
     if is_own and (deployment is None or deployment.active):
         # the update of an old instance may wait for the very group that asks
         ready = [*current, *handing_over(state, job, group, running)]

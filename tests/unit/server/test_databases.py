@@ -294,3 +294,16 @@ async def test_a_repeated_switchover_asks_only_once(site, pair):
     await site.cluster.settle()
     await site.cluster.call(api.DATABASE_HANDOVER, **request)
     assert not (await site.ask(pair[1])).store.handover.candidate
+
+
+async def test_a_release_of_its_client_does_not_wait_for_a_standby_that_is_away(site):
+    def client(image):
+        return f"web: {{image: {image}, restart: always, depends_on: [db]}}"
+
+    await site.cluster.deploy(db(), client("one"))
+    primary, standby = await site.found()
+    del site.doing[standby]
+    await site.lose(standby)
+    await site.record(primary)
+    await site.cluster.deploy(db(), client("two"))
+    assert [each.job_version for each in site.cluster.kit.live("shop") if each.task_group == "web"] == [1]
