@@ -67,7 +67,7 @@ class _Tree:
         self._tar = tarfile.open(fileobj=self._buffer, mode="w")
         self._seen: set[str] = set()
 
-    def directory(self, name: str, mode: int = 0o755) -> None:
+    def directory(self, name: str, mode: int = 0o755, owner: int = 0) -> None:
         parent = str(Path(name).parent)
         if parent not in (".", "/"):
             self.directory(parent)
@@ -76,9 +76,14 @@ class _Tree:
         self._seen.add(name)
         info = tarfile.TarInfo(name)
         info.type, info.mode = tarfile.DIRTYPE, mode
+        info.uid = info.gid = owner
         self._tar.addfile(info)
 
     def file(self, name: str, data: bytes, mode: int = 0o644) -> None:
+        # engines refuse a name that comes twice, as that of a library may
+        if name in self._seen:
+            return
+        self._seen.add(name)
         self.directory(str(Path(name).parent))
         info = tarfile.TarInfo(name)
         info.size, info.mode = len(data), mode
@@ -95,7 +100,8 @@ class _Tree:
         return self._buffer.getvalue()
 
 
-def _base() -> _Tree:
+def _base(user: str = "redis") -> _Tree:
+    """`user`: the name of the id 999."""
     busybox = shutil.which("busybox")
     assert busybox is not None, "busybox-static is not installed"
     tree = _Tree()
@@ -105,8 +111,8 @@ def _base() -> _Tree:
     for applet in subprocess.check_output([busybox, "--list"], text=True).split():
         if applet != "busybox":
             tree.link(f"bin/{applet}", "busybox")
-    tree.file("etc/passwd", _PASSWD.encode())
-    tree.file("etc/group", _GROUP.encode())
+    tree.file("etc/passwd", _PASSWD.replace("redis", user).encode())
+    tree.file("etc/group", _GROUP.replace("redis", user).encode())
     return tree
 
 
@@ -115,9 +121,9 @@ def busybox_tar() -> bytes:
     return _base().bytes()
 
 
-def with_programs(*names: str) -> _Tree:
+def with_programs(*names: str, user: str = "redis") -> _Tree:
     """Busybox, and these programs or modules with their shared libraries. One without a path goes into /usr/bin."""
-    tree, libraries = _base(), set[str]()
+    tree, libraries = _base(user), set[str]()
     for name in names:
         path = name if "/" in name else shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
         assert path is not None, f"{name} is not installed; see contrib/dev/prepare-machine"
