@@ -13,6 +13,9 @@ ALLOWED = {
     "daemon/cli/commands/operator/install_service.py",
     # runs its own command line again
     "plugins/supervisor/__main__.py",
+    # copy it for a container, and start that copy there
+    "daemon/postgres/runtime.py",
+    "daemon/postgres/patroni_process.py",
 }
 STARTERS = {"executable", "orig_argv", "multiprocessing", "ProcessPoolExecutor", "python", "python3"}
 

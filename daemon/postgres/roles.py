@@ -1,0 +1,43 @@
+"""encamp's two roles in the database, and who may use them."""
+
+import base64
+import hashlib
+import hmac
+import os
+
+#: Patroni's superuser.
+ADMIN = "encamp_admin"
+REPLICATION = "encamp_replication"
+#: these stand before the user's own rules. Members ask each other's state in the database `postgres`.
+ACCESS_RULES = f"""\
+local all {ADMIN} scram-sha-256
+host all,replication {ADMIN} all reject
+local replication {REPLICATION} scram-sha-256
+host replication,postgres {REPLICATION} all scram-sha-256
+host all {REPLICATION} all reject
+"""
+
+
+def statements(password: str) -> str:
+    """The SQL that creates or updates both, one statement a line. It has only a hash of the password."""
+    lines = []
+    for role, right in ((ADMIN, "SUPERUSER"), (REPLICATION, "REPLICATION")):
+        lines.append(f"DO $$ BEGIN CREATE ROLE {role}; EXCEPTION WHEN duplicate_object THEN NULL; END $$")
+        lines.append(f"ALTER ROLE {role} LOGIN {right} PASSWORD '{_verifier(password)}'")
+    lines.append(f"GRANT CONNECT ON DATABASE postgres TO {REPLICATION}")
+    lines.append(f"GRANT EXECUTE ON FUNCTION pg_catalog.pg_ls_waldir TO {REPLICATION}")
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _verifier(password: str) -> str:
+    """Source: RFC 5803."""
+    salt = os.urandom(16)
+    rounds = 4096
+    salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, rounds)
+    stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
+    server_key = hmac.digest(salted, b"Server Key", "sha256")
+    return f"SCRAM-SHA-256${rounds}:{_text(salt)}${_text(stored_key)}:{_text(server_key)}"
+
+
+def _text(data: bytes) -> str:
+    return base64.b64encode(data).decode()

@@ -1,0 +1,125 @@
+"""The data directory in the member's volume: where it may be, what it may hold, and who owns it."""
+
+import os
+import pwd
+import shutil
+from pathlib import Path
+
+from daemon.model.errors import InvalidInput
+
+#: in the data directory. While it exists, all that is there belongs to an unfinished clone.
+CLONE = ".encamp-clone"
+_OF_THE_FILE_SYSTEM = "lost+found"
+
+
+def check_place(data: Path, volume: Path, mount_points: list[Path]) -> None:
+    """Raises: InvalidInput, if the data would not be stored in the volume."""
+    if not data.is_relative_to(volume):
+        right = data.parents[1] if data.name == "docker" else data
+        raise InvalidInput(
+            f"PGDATA is {data}, which is outside the volume at {volume}; mount the volume at {right}"
+        )
+    for point in mount_points:
+        if data.is_relative_to(point) and volume in point.parents:
+            raise InvalidInput(
+                f"PGDATA is {data}, where another mount hides the volume at {volume}; mount the volume at {point}"
+            )
+
+
+def mount_points() -> list[Path]:
+    return [Path(line.split()[4]) for line in Path("/proc/self/mountinfo").read_text().splitlines()]
+
+
+def check_version(data: Path, volume: Path, major: str) -> None:
+    """Raises: InvalidInput, if the volume has data that this server could not read, or would overlook."""
+    own = data / "PG_VERSION"
+    usual = [path for pattern in ("", "*/", "*/docker/") for path in volume.glob(f"{pattern}PG_VERSION")]
+    for file in [own] if os.path.exists(own) else usual:
+        version = file.read_text().strip()
+        if version != major:
+            raise InvalidInput(
+                f"{file.parent} has data of PostgreSQL {version}, but the image has {major}; go back to an image "
+                f"of {version}, and move to {major} with pg_dumpall and a new volume"
+            )
+        if file != own and file.parent.name != CLONE:
+            raise InvalidInput(
+                f"the volume has a database in {file.parent}, but PGDATA is {data}; set it to that"
+            )
+
+
+def has_database(data: Path) -> bool:
+    return (data / "PG_VERSION").exists()
+
+
+def entries(data: Path) -> list[Path]:
+    return [path for path in data.iterdir() if path.name != _OF_THE_FILE_SYSTEM]
+
+
+def discard_unfinished_clone(data: Path) -> None:
+    """The only way in which anything in a volume is ever deleted."""
+    if not (data / CLONE).exists():
+        return
+    for path in entries(data):
+        if path.name != CLONE:
+            _remove(path)
+    sync_folder(data)
+    _remove(data / CLONE)
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir(follow_symlinks=False):
+        shutil.rmtree(path)
+    else:
+        path.unlink()
+
+
+def sync_folder(folder: Path) -> None:
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def claim(data: Path, volume: Path) -> None:
+    """Make the directory, and give it to the server's user as the image would. Raises: InvalidInput."""
+    try:
+        data.mkdir(parents=True, exist_ok=True)
+        if os.geteuid() == 0:
+            _give_away(data, volume)
+        data.chmod(0o700)
+    except PermissionError as error:
+        raise InvalidInput(
+            f"user {os.geteuid()} cannot own {data} ({error.strerror}); give the volume to that user, or remove `user`"
+        ) from None
+
+
+def _give_away(data: Path, volume: Path) -> None:
+    user = _server_user()
+    for folder in data.parents:
+        if folder.is_relative_to(volume) and folder.stat().st_uid != user.pw_uid:
+            folder.chmod(folder.stat().st_mode | 0o011)
+    for parent, _, names in data.walk():
+        for path in (parent, *(parent / name for name in names)):
+            if path.lstat().st_uid != user.pw_uid:
+                os.lchown(path, user.pw_uid, user.pw_gid)
+
+
+def become_owner() -> None:
+    """Give up being root, for good."""
+    if os.geteuid() != 0:
+        return
+    user = _server_user()
+    os.initgroups(user.pw_name, user.pw_gid)
+    os.setgid(user.pw_gid)
+    os.setuid(user.pw_uid)
+    os.environ["HOME"] = user.pw_dir
+
+
+def _server_user() -> pwd.struct_passwd:
+    try:
+        return pwd.getpwnam("postgres")
+    except KeyError:
+        raise InvalidInput(
+            "this image has no user `postgres`; set `user` to the one that owns the data"
+        ) from None
