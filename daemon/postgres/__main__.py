@@ -56,7 +56,7 @@ def _serve(image: Image, briefing: Briefing, presence: Presence, stop: StopSigna
     if not store.system_id:
         founding.adopt(image, settings, briefing.password, presence)
         store = presence.wait_for_store(
-            lambda store: store.system_id, Initialize(system_id=image.system_id())
+            lambda store: store.system_id, Initialize(system_id=image.system_id(), major=str(image.major))
         )
     if _belongs(image, store, briefing.member):
         write_configuration(briefing, image, settings)

@@ -41,8 +41,8 @@ class Site:
         self.doing = {}
 
     def alloc(self, node):
-        allocs = (each for each in self.state.allocs_by_job("default", "shop") if each.node_name == node)
-        return max(allocs, key=lambda each: each.create_index)
+        allocs = (each for each in self.state.allocs_by_job("default", "shop") if each.task_group == "db")
+        return max((each for each in allocs if each.node_name == node), key=lambda each: each.create_index)
 
     async def ask(self, node, change=None, position=0):
         alloc = self.alloc(node)
