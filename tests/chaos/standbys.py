@@ -16,11 +16,11 @@ from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, expect, pause, retry, wait_until
 from tests.chaos.registry import REGISTRY, registry_for
 from tests.chaos.shipping import clean_up, import_image
-from tests.chaos.timeline import JOB_LAG_S, JOBS, Explained
+from tests.chaos.timeline import JOBS, Explained
 from tests.support.postgres_images import official_image
 
 JOB = "orders"
-_ALERTS = (*alerts.of_failed_work(JOB), Explained(f"job/default/{JOB}/*", JOB_LAG_S, JOB), *alerts.VOLUMES)
+_ALERTS = (*alerts.of_failed_work(JOB), Explained(f"job/default/{JOB}/*", alerts.JOB_LAG_S, JOB), *alerts.VOLUMES)
 _GAP_MAX_S = 30
 #: longer than any lease.
 _FAULT_S = 35
