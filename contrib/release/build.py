@@ -34,6 +34,14 @@ _UNUSED = (
 MACHINE = platform.machine()
 #: in the self-contained file.
 _COMPONENTS = "share/licenses/components.cdx.json"
+#: the LGPL asks that this is said where the library is passed on.
+_PSYCOPG = """\
+psycopg and psycopg-binary, which Patroni uses, are under the GNU Lesser General Public License 3.0
+(lib/*/site-packages/psycopg-*.dist-info/licenses), which adds to the GNU General Public License 3.0
+(https://www.gnu.org/licenses/gpl-3.0.txt). They are unchanged, and may be replaced in lib/*/site-packages.
+Their source is at https://github.com/psycopg/psycopg, in the versions that components.cdx.json names.
+psycopg-binary contains libpq and the libraries that it needs; see lib/*/site-packages/psycopg_binary-*.dist-info/sboms.
+"""
 _PIP = ("-m", "pip", "--quiet", "--disable-pip-version-check")
 
 
@@ -84,6 +92,7 @@ def build_tree(wheel: Path, cache: Path, work: Path) -> Path:
     _run(*pip, "install", "--no-compile", "--only-binary=:all:", *platforms, "--target", site, *wanted)
     bundled += components.in_site_packages(site)
     _keep_uv_as_program(site, tree)
+    (tree / "share/licenses/psycopg").write_text(_PSYCOPG)
     for pattern in _UNUSED:
         for path in list(tree.glob(pattern)):
             _remove(path)
