@@ -43,6 +43,11 @@ def _check(image: Image, volume_path: Path) -> None:
 
 def _serve(image: Image, briefing: Briefing, presence: Presence, stop: StopSignal) -> None:
     store = presence.wait_for_store(lambda store: store.system_id or store.primary == briefing.member)
+    if store.major not in ("", image.major):
+        raise InvalidInput(
+            f"the database is of PostgreSQL {store.major}, but the image has {image.major}; go back to an image of "
+            f"{store.major}"
+        )
     volume.claim(image.data, Path(briefing.volume_path).resolve())
     volume.discard_unfinished_clone(image.data)
     if not store.system_id and not volume.has_database(image.data):
@@ -55,14 +60,14 @@ def _serve(image: Image, briefing: Briefing, presence: Presence, stop: StopSigna
     _remove_stale_locks(image, settings)
     if not store.system_id:
         founding.adopt(image, settings, briefing.password, presence)
-        store = presence.wait_for_store(
-            lambda store: store.system_id, Initialize(system_id=image.system_id(), major=str(image.major))
-        )
+        initialize = Initialize(system_id=image.system_id(), major=image.major)
+        store = presence.wait_for_store(lambda store: store.system_id, initialize)
     if _belongs(image, store, briefing.member):
         write_configuration(briefing, image, settings)
         guard.run_patroni(image.data, stop)
     if not stop.has_come:
-        say("this data cannot follow the primary's. It is kept as it is; waiting for an empty volume")
+        say("this data cannot follow the primary's, and is kept; waiting for an empty volume")
+        _let_stand_alone(image)
         presence.activity = Activity.DIVERGED
         presence.wait(lambda: stop.has_come)
     _leave(image, briefing.member, presence)
@@ -89,8 +94,13 @@ def _belongs(image: Image, store: Store, member: str) -> bool:
 def _leave(image: Image, member: str, presence: Presence) -> None:
     store = presence.leave()
     if store and store.primary == member:
-        # it may have stopped while it was read-only, and the next start may be that of the plain image
-        (image.data / "standby.signal").unlink(missing_ok=True)
+        # it may have stopped while it was read-only
+        _let_stand_alone(image)
+
+
+def _let_stand_alone(image: Image) -> None:
+    """Let the plain image start on the data as a writable server. Patroni makes it a standby again at each start."""
+    (image.data / "standby.signal").unlink(missing_ok=True)
 
 
 if __name__ == "__main__":

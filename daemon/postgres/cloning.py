@@ -11,7 +11,7 @@ import time
 from urllib.parse import urlsplit
 
 from daemon.model.errors import InvalidInput
-from daemon.model.storage.database import Activity, Briefing, Member, Store
+from daemon.model.storage.database import Activity, Briefing
 from daemon.postgres import roles, volume
 from daemon.postgres.first_process import has_ended, say
 from daemon.postgres.image import Image
@@ -41,7 +41,7 @@ def clone(image: Image, briefing: Briefing, presence: Presence) -> None:
 
 def _copy(image: Image, briefing: Briefing, presence: Presence) -> bool:
     say("the volume is empty; waiting for a primary to copy from")
-    store = presence.wait_for_store(lambda store: _has_other_primary(store, briefing.member))
+    store = presence.wait_for_store(lambda store: store.is_writable)
     source = urlsplit(json.loads(store.members[store.leader].details)["conn_url"])
     say(f"copying the data of {store.leader}")
     draft = image.data / volume.CLONE
@@ -60,7 +60,3 @@ def _copy(image: Image, briefing: Briefing, presence: Presence) -> bool:
     presence.wait(lambda: has_ended(copying))
     presence.activity = Activity.STOPPED
     return copying.returncode == 0
-
-
-def _has_other_primary(store: Store, member: str) -> bool:
-    return store.leader != member and store.members.get(store.leader, Member()).activity is Activity.WRITING

@@ -197,7 +197,7 @@ def as_cluster(reply: Reply, dynamic: dict[str, Any]) -> dcs.Cluster:
         dcs.Leader(store.leader_index, None, holder) if store.leader else None,
         dcs.Status(reply.positions.get(store.primary, 0), slots, retained, None),
         list(members.values()),
-        dcs.Failover.from_node(handover.index, failover) or None,
+        dcs.Failover.from_node(handover.index, failover) if any(failover.values()) else None,
         dcs.SyncState(store.sync.index, _patroni_name(store.sync.leader) or None, standbys or None, 0),
         dcs.TimelineHistory.from_node(reply.index, store.notes["history"])
         if "history" in store.notes

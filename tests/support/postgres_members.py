@@ -279,9 +279,10 @@ class Ledger(contextlib.AbstractContextManager):
             thread.start()
 
     def _write(self, instance: Instance) -> None:
-        while not self._is_over.wait(0.05):
+        while not self._is_over.wait(0.1):
             with contextlib.suppress(psycopg.Error), instance.connect() as connection:
-                while not self._is_over.wait(0.01):
+                is_standby = connection.info.parameter_status("in_hot_standby") == "on"
+                while not is_standby and not self._is_over.wait(0.01):
                     number = next(self._numbers)
                     connection.execute("INSERT INTO ledger VALUES (%s)", [number])
                     self.rows[number] = (instance.name, time.monotonic())

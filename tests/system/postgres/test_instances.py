@@ -185,12 +185,12 @@ def test_a_primary_with_commits_of_its_own_returns_as_diverged_and_keeps_them(gr
     b.becomes_primary()
     a.start().reaches(Activity.DIVERGED)
     assert "no response" in a.run("pg_isready")
-    a.start().reaches(Activity.STOPPED)
-    a.reaches(Activity.DIVERGED)
     a.stop()
     assert a.exit_code() == 0
-    a.start(is_plain=True)
-    group.wait("the old data", lambda: "accepting" in a.run("pg_isready"))
+    a.start().reaches(Activity.DIVERGED)
+    a.stop()
+    assert a.exit_code() == 0
+    a.start(is_plain=True).becomes_primary()
     assert a.sql("SELECT n FROM ledger") == [1]
 
 
