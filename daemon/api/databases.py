@@ -34,7 +34,7 @@ class DatabaseStatus(Wire, frozen=True, kw_only=True):
 
     group: str
     is_writable: bool = False
-    #: a standby could take over now, and nothing would be lost.
+    #: a standby could take over now, and nothing would be lost; or it is writable and asks for none.
     is_protected: bool = False
     #: in words, with the remedy if something is wrong.
     verdict: str = ""

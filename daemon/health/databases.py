@@ -19,6 +19,7 @@ _OF_STANDBY = {
 
 class Verdict(NamedTuple):
     is_writable: bool
+    #: it has the standby that it asks for, if any.
     is_protected: bool
     text: str
 
@@ -43,6 +44,8 @@ def verdict_of(state: State, row: Database) -> Verdict:
         ready = some_names([names.get(member, member) for member in successors])
         return Verdict(True, True, f"A failover to {ready} would lose nothing.")
     group = state.databases.group(row)
+    if group is not None and group.postgres is not None and not group.postgres.standby:
+        return Verdict(True, True, "It asks for no standby, so it waits for its machine if that fails.")
     is_strict = group is not None and group.postgres is not None and group.postgres.strict
     effect = "Commits wait for a standby" if is_strict else "The primary has the only copy of new commits"
     standbys = [

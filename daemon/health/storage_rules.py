@@ -154,7 +154,7 @@ def volume_backups(facts: Facts) -> Found:
     own = {(each.target, each.volume_id): each for each in facts.repositories}
     without, waiting, current = [], [], 0
     kept = (volume for volume in facts.volumes if volume.state != DELETING)
-    for each in (each for each in kept if not (each.copy_of or each.superseded_by)):
+    for each in (each for each in kept if not (each.copy_of or each.superseded_by or each.is_standby)):
         advice = f"`encamp volume backup -namespace {each.namespace} {shlex.quote(each.name)}` tries again."
         if (policy := each.backup) is None or not policy.cron:
             without.append(each.name)

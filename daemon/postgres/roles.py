@@ -22,7 +22,8 @@ def statements(password: str) -> str:
     """The SQL that creates or updates both, one statement a line. It has only a hash of the password."""
     lines = []
     for role, right in ((ADMIN, "SUPERUSER"), (REPLICATION, "REPLICATION")):
-        lines.append(f"DO $$ BEGIN CREATE ROLE {role}; EXCEPTION WHEN duplicate_object THEN NULL; END $$")
+        # with exit_on_error, no exception can be caught
+        lines.append(f"DO $$ BEGIN IF to_regrole('{role}') IS NULL THEN CREATE ROLE {role}; END IF; END $$")
         lines.append(f"ALTER ROLE {role} LOGIN {right} PASSWORD '{_verifier(password)}'")
     lines.append(f"GRANT CONNECT ON DATABASE postgres TO {REPLICATION}")
     lines.append(f"GRANT EXECUTE ON FUNCTION pg_catalog.pg_ls_waldir TO {REPLICATION}")

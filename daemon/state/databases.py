@@ -81,12 +81,13 @@ class Databases:
 
     def instances(self, row: Database) -> list[Allocation]:
         """The allocations that run with the `postgres` block, until they have ended on their nodes."""
-        volumes = Volumes(self._tables)
         allocs = self._tables.allocs.by_job((row.namespace, row.job_id), brief=True)
         living = (alloc for alloc in allocs if alloc.task_group == row.group and not alloc.client_terminal)
-        return [
-            alloc for alloc in living if (group := volumes.group_of(alloc)) and group.postgres is not None
-        ]
+        return list(filter(self.is_instance, living))
+
+    def is_instance(self, alloc: Allocation) -> bool:
+        group = Volumes(self._tables).group_of(alloc)
+        return group is not None and group.postgres is not None
 
     def is_standby(self, alloc: AllocOutline) -> bool:
         """Whether it is an instance of a database, but not the one to which clients are led."""

@@ -148,17 +148,27 @@ class Volumes:
         """The volumes that a drain moves off the node.
 
         Registered directories stay. So does a volume whose name exists on other nodes too, unless a job is
-        bound to it. A database gets a new standby instead.
+        bound to it. A database with standbys gets a new one instead.
         """
-        of_databases = {(row.namespace, row.volume) for row in self._tables.databases.values()}
         rows = [row for row in self.all() if not row.copy_of and row.state != DELETING]
         counts = Counter((row.namespace, row.name) for row in rows)
         movable = (
-            row
-            for row in rows
-            if row.node_id == node_id and row.plugin_id and row.key[:2] not in of_databases
+            row for row in rows if row.node_id == node_id and row.plugin_id and not self.is_replicated(row)
         )
         return [row for row in movable if counts[row.namespace, row.name] == 1 or self.bound_jobs(row)]
+
+    def is_replicated(self, volume: DynamicVolume) -> bool:
+        """Whether it is one of a database that has standbys, or is to get them."""
+        for row in self._tables.databases.values():
+            if (row.namespace, row.volume) == volume.key[:2]:
+                job = self._tables.jobs.get((row.namespace, row.job_id))
+                group = job.group(row.group) if job is not None else None
+                wants_standby = (
+                    group is not None and group.postgres is not None and group.postgres.standby > 0
+                )
+                named = (each for each in self._tables.volumes.values() if each.key[:2] == volume.key[:2])
+                return wants_standby or any(each.is_standby for each in named)
+        return False
 
     def find(self, prefix: str) -> list[DynamicVolume]:
         """The volumes whose ids begin like this."""

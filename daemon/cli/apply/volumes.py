@@ -63,7 +63,8 @@ class HostVolume(Resource):
         return first
 
     def _all(self, session: Session) -> list[DynamicVolume]:
-        return session.volumes(**self.key.at(session))
+        """Standbys come last: one stands for its database only while the primary's volume is gone."""
+        return sorted(session.volumes(**self.key.at(session)), key=lambda volume: volume.is_standby)
 
     def _node_of_job(self, session: Session) -> str:
         """A colocated job does not leave its node for a volume, so its first one must be created there."""
@@ -91,10 +92,8 @@ class HostVolume(Resource):
             return changed_fields(found, spec, (*node_changes(found, self.spec), "backup"))
         if self.spec.backup in (None, NO_BACKUP):
             return Difference()
-        if (
-            self.private_groups
-            and (count := sum(other.name == found.name for other in self._all(session))) > 1
-        ):
+        others = self._all(session) if self.private_groups else ()
+        if (count := sum(other.name == found.name and not other.is_standby for other in others)) > 1:
             session.console.warn(
                 f'{count} nodes have a volume "{found.name}", one for each replica, and only one of them is backed '
                 "up; keep that data in a named volume, or set `x-encamp: {stateless: true}`"

@@ -35,7 +35,7 @@ def _locate(session: Session, typed: str) -> dict[str, Any]:
 def status(session: Session, target: str, as_json: bool) -> int:
     """Show the primary and the standbys of a database, and whether a failover would lose anything.
 
-    Exits 2 unless a standby could take over without a loss.
+    Exits 2 if it takes no writes, or asks for a standby and has none that could take over without a loss.
     """
     databases = session.call(api.DATABASE_STATUS, **_locate(session, target)).databases
     session.show(databases, views.status(databases), as_json=as_json)

@@ -213,6 +213,8 @@ def _method(snapshot: Snapshot) -> str:
     method = "offline" if snapshot.was_paused else "online"
     if snapshot.was_frozen:
         method = "frozen"
+    if snapshot.is_base_backup:
+        method = "base backup"
     return f"{method}, with before" if snapshot.ran_before else method
 
 

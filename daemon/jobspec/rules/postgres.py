@@ -12,12 +12,18 @@ def check_postgres(job: Job, group: TaskGroup, report: Report) -> None:
     """`report`: that of the group."""
     assert group.postgres is not None
     inner = report.below("postgres")
-    inner.need(0 < group.postgres.standby <= STANDBY_MAX, "standby", f"standby must be 1 to {STANDBY_MAX}")
+    inner.need(0 <= group.postgres.standby <= STANDBY_MAX, "standby", f"standby must be 0 to {STANDBY_MAX}")
     is_lasting = job.type is JobType.SERVICE and not (group.once or group.schedule or job.multiregion)
     inner.need(is_lasting, "", "only a service that keeps running in one region can have a standby")
     advice = "add `x-encamp: {spread: true}` at the top level" if job.is_project else 'set mode = "private"'
     is_spread = group.uses_private_network and not job.colocate
-    inner.need(is_spread, "", "a standby runs on another node, and needs the private network", advice)
+    if group.postgres.standby:
+        inner.need(is_spread, "", "a standby runs on another node, and needs the private network", advice)
+    else:
+        has_network = group.uses_private_network or any(each.mode == "bridge" for each in group.networks)
+        inner.need(
+            has_network, "", "a database needs a network of its own, on a bridge or the private network"
+        )
     main = [task for task in group.tasks if task.lifecycle is None]
     is_container = len(main) == 1 and main[0].driver in CONTAINER_DRIVERS
     inner.need(is_container, "", "a database with a standby needs one main task, which is a container")

@@ -24,6 +24,8 @@ UNNAMED = "0.4"
 OWN_SCHEDULE = "schedule=own"
 #: the tasks did not run; that was by a freeze; the action of `before` has run.
 PAUSED, FROZEN, RAN_BEFORE = "paused", "frozen", "before"
+#: a running PostgreSQL has written it.
+BASE_BACKUP = "base-backup"
 #: half the size is a sharp drop only if at least this much is missing.
 _DROP_BYTES = 1 << 20
 
@@ -78,7 +80,7 @@ class Release(Wire, frozen=True, kw_only=True):
 class Snapshot(Wire, frozen=True, kw_only=True):
     """`id`: the short one. `time_ns`: the time of day. The sizes are None while they are unknown."""
 
-    newer: ClassVar[dict[str, int]] = {"was_frozen": 7}
+    newer: ClassVar[dict[str, int]] = {"was_frozen": 7, "is_base_backup": 7}
 
     id: _Word
     time_ns: int
@@ -89,6 +91,7 @@ class Snapshot(Wire, frozen=True, kw_only=True):
     backup_id: _Word = ""
     was_paused: bool = False
     was_frozen: bool = False
+    is_base_backup: bool = False
     ran_before: bool = False
     #: its writer has not restored another's state, and so has also written the snapshots without tags.
     is_original: bool = False
@@ -107,6 +110,7 @@ class Snapshot(Wire, frozen=True, kw_only=True):
             backup_id=values.get("backup", ""),
             was_paused=PAUSED in values,
             was_frozen=FROZEN in values,
+            is_base_backup=BASE_BACKUP in values,
             ran_before=RAN_BEFORE in values,
             is_original="original" in values,
             took_over_ns=min(int(took_over_s), 2**33) * NS_PER_S if took_over_s.isdecimal() else 0,
@@ -116,6 +120,8 @@ class Snapshot(Wire, frozen=True, kw_only=True):
     def is_far_smaller_than(self, other: Snapshot) -> bool:
         if self.size_bytes is None or other.size_bytes is None:
             return False
+        if self.is_base_backup and not other.is_base_backup:
+            return False  # it lacks the old log, which may be most of a volume
         if 10 * self.size_bytes < other.size_bytes:
             return True
         return 2 * self.size_bytes < other.size_bytes and other.size_bytes - self.size_bytes >= _DROP_BYTES

@@ -145,7 +145,7 @@ class OperationResult(Wire, frozen=True, kw_only=True):
 class VolumeOperation(Wire, frozen=True, kw_only=True):
     """A move, restore or backup; see daemon/state/apply/volume_operations.py."""
 
-    newer: ClassVar[dict[str, int]] = {"max_freeze_ns": 7}
+    newer: ClassVar[dict[str, int]] = {"max_freeze_ns": 7, "is_base_backup": 7}
 
     id: str
     kind: str
@@ -169,6 +169,8 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     pauses: bool = False
     #: its step `backup` reads the volumes as they were in one freeze of their writers, of at most this length.
     max_freeze_ns: int = 0
+    #: this record's database copies its own data, and is neither frozen nor stopped with the others.
+    is_base_backup: bool = False
     #: the id of the record that runs restic for all of them, or for those of its node if a backup has several.
     performer: str = ""
     #: the writer whose snapshots are restored.
@@ -312,6 +314,10 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
             return Role.SUPERSEDED
         # the copy of a failed operation is being deleted
         return Role.INCOMING if self.step or self.state == DELETING else Role.FOUND
+
+    @property
+    def is_in_base_backup(self) -> bool:
+        return self.operation is not None and self.step is not None and self.operation.is_base_backup
 
     @property
     def is_offline(self) -> bool:

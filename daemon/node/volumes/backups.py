@@ -4,8 +4,8 @@ import asyncio
 import logging
 import os
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -21,10 +21,11 @@ from daemon.model.storage.backup import not_removed
 from daemon.model.storage.directories import INNER_DISK_ADVICE, is_inner_copy
 from daemon.model.storage.local_data import data_paths
 from daemon.model.storage.path_mounts import written_subpaths
-from daemon.model.storage.snapshots import FROZEN, PAUSED, RAN_BEFORE, Snapshot
+from daemon.model.storage.snapshots import BASE_BACKUP, FROZEN, PAUSED, RAN_BEFORE, Snapshot
 from daemon.model.storage.volume import DynamicVolume, Step, VolumeOperation
 from daemon.node.volumes import directories, still
 from daemon.node.volumes.actions import run_action
+from daemon.node.volumes.base_backup import take_base_backup
 from daemon.node.volumes.freeze import require_freezable
 from daemon.node.volumes.inner_disks import inner_disks
 from daemon.node.volumes.mirror import TICK_NS
@@ -102,7 +103,8 @@ class Backups:
             member.order = order
             member.restic = restic
         if step is Step.BACKUP and self._operation.freezes:
-            await self._back_up_frozen()
+            async with self._place_for_stills() as place:
+                await self._back_up_frozen(place)
             await self._for_each_volume(self._list)
             return
         if step in (Step.PAUSED_BACKUP, Step.RESTORE) or record.copy_of:
@@ -143,6 +145,10 @@ class Backups:
                 await work(member)
 
         await all_or_cancel(take_turns() for _ in range(_AT_ONCE))
+
+    def _held(self) -> list[DynamicVolume]:
+        """The volumes whose users are frozen or paused."""
+        return [each.record for each in self._members.values() if not each.record.is_in_base_backup]
 
     def _note_progress(self, member: _Member, done_bytes: int, total_bytes: int) -> None:
         member.done_bytes, member.total_bytes = done_bytes, total_bytes
@@ -255,6 +261,9 @@ class Backups:
 
     async def _first_pass(self, member: _Member) -> None:
         """Upload while the tasks still run, so that little is left for the pause."""
+        if member.record.is_in_base_backup:
+            await self._back_up_database(member)
+            return
         now_s = asyncio.get_running_loop().time
         for _ in range(_PASSES_MAX):
             began_s = now_s()
@@ -275,7 +284,7 @@ class Backups:
         self._may_pause = False
         for member in self._members.values():
             await self._path(member)  # raises before the pause if a volume is unusable
-        pause = self._volumes.new_pause([member.record for member in self._members.values()])
+        pause = self._volumes.new_pause(self._held())
         try:
             try:
                 await pause.begin()
@@ -297,6 +306,11 @@ class Backups:
                 await member.restic.forget([member.stored.id])
 
     async def _back_up(self, step: Step, member: _Member) -> None:
+        if member.record.is_in_base_backup:
+            # before a pause, the first pass has stored it
+            if step is Step.BACKUP:
+                await self._back_up_database(member)
+            return
         path = await self._path(member)
         tags = [*member.order.tags, *await self._own_tags(member, path)]
         if step is Step.PAUSED_BACKUP:
@@ -311,6 +325,12 @@ class Backups:
             path, parent, tags, partial(self._note_progress, member), stall_s
         )
 
+    async def _back_up_database(self, member: _Member) -> None:
+        async with self._place_for_stills() as place:
+            copy = await self._new_still(member, place)
+            await self._outline(member, copy)
+            await self._store_still(member, copy, member.order.tags)
+
     async def _own_tags(self, member: _Member, path: str) -> list[str]:
         """What only the node knows of a snapshot."""
         tags = [RAN_BEFORE] if member.ran_before else []
@@ -319,17 +339,28 @@ class Backups:
             tags += (_INNER_DISK_TAG + quote(subpath) for subpath in member.inner_disks)
         return tags
 
-    async def _back_up_frozen(self) -> None:
-        """Make a still of each volume in one freeze, and store those. Raises: NotFrozen, Conflict."""
-        records = [member.record for member in self._members.values()]
-        await require_freezable(self._site, records)
+    @asynccontextmanager
+    async def _place_for_stills(self) -> AsyncIterator[str]:
         place = str(self._site.stills / os.urandom(8).hex())
-        stills = {}
-        for storage_id, member in self._members.items():
-            path = await asyncio.to_thread(os.path.realpath, await self._path(member))
-            stills[storage_id] = still.Still(path, f"{place}/{storage_id}")
         try:
             await asyncio.to_thread(os.makedirs, place, 0o700)
+            yield place
+        finally:
+            await in_thread(still.remove, place)
+
+    async def _new_still(self, member: _Member, place: str) -> still.Still:
+        path = await asyncio.to_thread(os.path.realpath, await self._path(member))
+        return still.Still(path, f"{place}/{member.record.storage_id}")
+
+    async def _back_up_frozen(self, place: str) -> None:
+        """Make a still of each volume in one freeze, and store those. Raises: NotFrozen, Conflict.
+
+        A base backup ends before the freeze, so the other volumes have every file that its rows name.
+        """
+        records = self._held()
+        await require_freezable(self._site, records)
+        stills = {key: await self._new_still(member, place) for key, member in self._members.items()}
+        try:
             async with self._site.backups:
                 await self._for_each_volume(lambda each: self._outline(each, stills[each.record.storage_id]))
             # not in turn with other backups: two of them could each wait for the other's node
@@ -337,7 +368,7 @@ class Backups:
                 self._site,
                 self._volumes,
                 records,
-                list(stills.values()),
+                [stills[record.storage_id] for record in records],
                 self._meet,
                 self._operation.max_freeze_ns,
             )
@@ -352,11 +383,15 @@ class Backups:
         except Conflict, OSError:
             await self._for_each_volume(self._forget_stored)
             raise
-        finally:
-            await in_thread(still.remove, place)
 
     async def _outline(self, member: _Member, copy: still.Still) -> None:
-        """Upload a large volume while the tasks run, and make restic take the still's stand-ins for those files."""
+        """Upload a large volume while the tasks run, and make restic take the still's stand-ins for those files.
+
+        The still of a database is complete after this.
+        """
+        if member.record.is_in_base_backup:
+            await take_base_backup(self._site, member.record, copy.source, copy.path)
+            return
         if not await asyncio.to_thread(still.is_larger, copy.source, *_SMALL_VOLUME):
             return
         parent = await self._parent_snapshot(member, copy.source)
@@ -373,8 +408,12 @@ class Backups:
 
     async def _store_still(self, member: _Member, copy: still.Still, tags: Sequence[str]) -> None:
         """Raises: Conflict, also if restic has read a stand-in, which has only zeros."""
-        await in_thread(copy.seal)
-        tags = [*tags, *await self._own_tags(member, copy.source), PAUSED, FROZEN]
+        tags = [*tags, *await self._own_tags(member, copy.source)]
+        if member.record.is_in_base_backup:
+            tags.append(BASE_BACKUP)
+        else:
+            tags += PAUSED, FROZEN
+            await in_thread(copy.seal)
         if member.outline:
             tags.append(FIRST_UPLOAD_TAG + member.first_pass)
         progress = partial(self._note_progress, member)

@@ -51,7 +51,7 @@ def _writers(site: Site, volumes: Sequence[DynamicVolume]) -> set[User]:
     return {
         user
         for volume in volumes
-        for user in site.users(volume)
+        for user in site.users_to_hold(volume)
         if volume.kind is VolumeKind.ANONYMOUS or written_subpaths(user.placed.group, volume)
     }
 

@@ -116,7 +116,8 @@ class Moment:
             return str(error)
         finally:
             pause.end()
-        log.info("volume %s: its tasks were frozen for %.3f s", self._records[0].name, freeze.lasted_s)
+        for record in self._records[:1]:
+            log.info("volume %s: its tasks were frozen for %.3f s", record.name, freeze.lasted_s)
         return ""
 
     async def _await_others(self, attempt: int, freeze: Freeze) -> None:

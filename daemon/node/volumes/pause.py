@@ -84,12 +84,14 @@ class Pause:
         self._volumes = volumes
         self._key = str(next(site.pause_numbers))
         self._users: list[User] = []
+        self._is_backup = False
 
     async def begin(self, *, starts_over: bool = False, is_move: bool = False) -> None:
         """Pause the users in the order of their dependencies, and return when all have stopped.
 
         `starts_over`: completed tasks run again afterwards, because their work is undone. Raises: Conflict.
         """
+        self._is_backup = not (starts_over or is_move)
         self._site.order.hold_runs(self._allocs_to_pause(is_move), self._key)
         await await_batch_jobs(self._site, self._volumes, with_one_offs=starts_over or is_move)
         if not starts_over:
@@ -131,8 +133,12 @@ class Pause:
 
     def _allocs_to_pause(self, is_move: bool) -> list[User]:
         """The users of the volumes, and the allocations that pause together with them."""
-        users = [user for user in self._site.users_of(self._volumes) if not user.placed.job.is_one_off]
+        users_of = self._site.users_to_hold if self._is_backup else self._site.users
+        found = dict.fromkeys(user for volume in self._volumes for user in users_of(volume))
+        users = [user for user in found if not user.placed.job.is_one_off]
         companions = self._site.order.paused_with(users, is_move=is_move)
+        if self._is_backup:
+            companions = [user for user in companions if user.placed.group.postgres is None]
         return users + [user for user in companions if user.can_pause(is_move=is_move)]
 
     @property

@@ -7,7 +7,8 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Protocol
 
-from daemon.model.storage.volume import DynamicVolume
+from daemon.model.errors import Conflict
+from daemon.model.storage.volume import DynamicVolume, VolumeKind
 from daemon.node.config import NodeConfig
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.remote import RemoteDriver
@@ -103,3 +104,11 @@ class Site:
 
     def users_of(self, volumes: Sequence[DynamicVolume]) -> list[User]:
         return list(dict.fromkeys(user for volume in volumes for user in self.users(volume)))
+
+    def users_to_hold(self, volume: DynamicVolume) -> list[User]:
+        """Those that a backup may freeze or stop. An instance of a database would lose its lock. Raises: Conflict."""
+        users = self.users(volume)
+        others = [user for user in users if user.placed.group.postgres is None]
+        if len(others) < len(users) and volume.kind is not VolumeKind.ANONYMOUS:
+            raise Conflict(f'the database in volume "{volume.name}" has started; try again', interrupted=True)
+        return others

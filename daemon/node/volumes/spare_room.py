@@ -1,4 +1,4 @@
-"""Checks that the restore of a rehearsal leaves room for the real data on the same disk."""
+"""Checks that a copy, such as that of a rehearsal, leaves room for the real data on the same disk."""
 
 import os
 from collections import Counter
@@ -11,6 +11,10 @@ from plugins.sizes import size
 _SPARE_BYTES_MAX = 20 << 30
 
 
+def spare_bytes(disk: os.statvfs_result) -> int:
+    return min(disk.f_blocks * disk.f_frsize // 10, _SPARE_BYTES_MAX)
+
+
 def require_spare_room(needs: Mapping[str, tuple[int, int]]) -> None:
     """`needs`: bytes and files by directory. Blocking. Raises: Conflict, OSError."""
     needed_by_device: Counter[int] = Counter()
@@ -19,7 +23,7 @@ def require_spare_room(needs: Mapping[str, tuple[int, int]]) -> None:
         device = os.stat(path).st_dev
         needed_by_device[device] += size_bytes + file_count * disk.f_frsize
         free = disk.f_bavail * disk.f_frsize
-        spare = min(disk.f_blocks * disk.f_frsize // 10, _SPARE_BYTES_MAX)
+        spare = spare_bytes(disk)
         if needed_by_device[device] + spare > free:
             raise Conflict(
                 f"the copy needs up to {size(needed_by_device[device])} and must leave {size(spare)}, but "

@@ -105,7 +105,7 @@ def plan(
 ) -> RemovalPlan:
     node, server = machine.node, machine.server
     node_id = node.id if node else ""
-    volumes = [volume for volume in volumes_on(state, node_id) if not is_leftover(volume)]
+    volumes = [volume for volume in volumes_on(state, node_id) if not is_leftover(state, volume)]
     live = (
         alloc for alloc in state.allocs_by_node(node_id) if not (alloc.client_terminal or machine.is_down)
     )
@@ -159,8 +159,12 @@ def volumes_on(state: State, node_id: str) -> list[DynamicVolume]:
     return [volume for volume in state.table("volumes").values() if volume.node_id == node_id]
 
 
-def is_leftover(volume: DynamicVolume) -> bool:
+def is_leftover(state: State, volume: DynamicVolume) -> bool:
     """Its data is on another node by now, or was to be deleted."""
+    row = state.databases.in_volume(volume)
+    node = state.node(volume.node_id)
+    if row is not None and volume.is_standby and (node is None or node.lost):
+        return row.store.is_writable
     return bool(volume.superseded_by) or volume.state == DELETING
 
 
@@ -183,7 +187,8 @@ def _volume_obstacle(node: Node, volume: DynamicVolume, try_move: TryMove) -> st
 def _skipped_by_drains(state: State, node: Node, volumes: Sequence[DynamicVolume]) -> Iterator[str]:
     drained = {volume.id for volume in state.volumes.to_drain(node.id)}
     for volume in volumes:
-        if volume.plugin_id and not (node.lost or volume.step or volume.id in drained):
+        is_drained = volume.id in drained or state.volumes.is_replicated(volume)
+        if volume.plugin_id and not (node.lost or volume.step or is_drained):
             yield (
                 f'no job is bound to its volume "{volume.name}", and other nodes have one of that name; run '
                 f"`encamp volume move -namespace {volume.namespace} {volume.id[:8]}`, or delete it"

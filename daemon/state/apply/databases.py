@@ -6,7 +6,8 @@ from daemon.model.errors import Conflict
 from daemon.model.storage.database import Acquire, Database, Leave, changed
 from daemon.model.storage.volume import DynamicVolume
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.apply.volume_operations import move_bindings, stop_user
+from daemon.state.apply.standbys import retire, retire_all
+from daemon.state.apply.volume_operations import fail, move_bindings
 from daemon.state.commands import (
     DatabaseChange,
     DatabaseCreate,
@@ -45,12 +46,28 @@ def apply_change(draft: Draft, command: DatabaseChange) -> None:
         return
     if isinstance(command.change, Acquire) and store.primary != row.store.primary:
         volumes = databases.volumes(row)
-        if databases.group(row) is None or store.primary not in volumes:
+        old = volumes.get(row.store.primary)
+        # a restore has stopped the primary, and is about to replace its data
+        is_restoring = old is not None and old.is_offline
+        if databases.group(row) is None or store.primary not in volumes or is_restoring:
             draft.changes.result = Conflict(_MEANWHILE)
             return
-        _promote(draft, volumes[store.primary], volumes.get(row.store.primary))
+        _promote(draft, volumes[store.primary], old and _without_operation(draft, old))
     _put(draft, replace(row, store=store))
     draft.put_evals(command.evaluations)
+
+
+def _without_operation(draft: Draft, volume: DynamicVolume) -> DynamicVolume:
+    """The primary's record, once its backup or restore has failed. A failover waits for neither."""
+    if volume.operation is not None:
+        records = Volumes(draft.tables).in_operation(volume.operation.id)
+        fail(
+            draft,
+            records,
+            "another instance has become the database's primary; try again",
+            is_interrupted=True,
+        )
+    return draft.tables.volumes.get(volume.key) or volume
 
 
 def _promote(draft: Draft, new: DynamicVolume, old: DynamicVolume | None) -> None:
@@ -70,6 +87,7 @@ def _in_role_of(other: DynamicVolume, volume: DynamicVolume) -> DynamicVolume:
         directory=volume.storage_id,
         is_standby=other.is_standby,
         backup=other.backup,
+        operation=other.operation,
         backup_tried_ns=other.backup_tried_ns,
         awaits_first_backup=other.awaits_first_backup,
     )
@@ -92,7 +110,7 @@ def apply_retire(draft: Draft, command: StandbyRetire) -> None:
     if row is None or volume is None or not volume.is_standby:
         draft.changes.result = Conflict(_MEANWHILE)
         return
-    _retire(draft, row, volume)
+    retire(draft, row, volume)
     _put(draft, replace(row, store=changed(row.store, command.member, Leave(), draft.index) or row.store))
     draft.put_evals(command.evaluations)
 
@@ -103,25 +121,5 @@ def apply_remove(draft: Draft, command: DatabaseRemove) -> None:
     row = draft.tables.databases.get(command.key)
     if row is None or databases.group(row) is not None:
         return
-    for volume in databases.volumes(row).values():
-        if volume.is_standby:
-            _retire(draft, row, volume)
+    retire_all(draft, row)
     draft.remove(draft.tables.databases, row.key)
-
-
-def _retire(draft: Draft, row: Database, volume: DynamicVolume) -> None:
-    """Its data stays, because the primary may be lost before another standby has its own."""
-    for user in Volumes(draft.tables).users([volume], leaving=False):
-        stop_user(draft, user)
-    primary = Databases(draft.tables).volumes(row).get(row.store.primary)
-    superseded = replace(
-        volume,
-        name=f"{volume.name}.replaced-{volume.storage_id[:8]}",
-        copy_of=volume.name,
-        superseded_by=primary.place if primary is not None else "a volume that is gone",
-        is_standby=False,
-        revision=volume.revision + 1,
-        modify_index=draft.index,
-    )
-    draft.remove(draft.tables.volumes, volume.key)
-    draft.put(draft.tables.volumes, superseded)

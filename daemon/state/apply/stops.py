@@ -28,6 +28,13 @@ def stop_alloc(draft: Draft, alloc: Allocation, reason: StopReason) -> None:
     )
 
 
+def stop_user(draft: Draft, user: Allocation) -> None:
+    """Stop an allocation for a volume operation, unless it is stopped already."""
+    before = draft.tables.allocs.bare(user.id)
+    if before is not None and not before.server_terminal:
+        stop_alloc(draft, before, StopReason.VOLUME)
+
+
 def stop_record(draft: Draft, alloc: Allocation, reason: StopReason | None) -> StopRecord | None:
     """The record for an allocation that this entry stops."""
     if reason is None or draft.tables.feature_level < since.STOP_RECORDS:

@@ -12,10 +12,8 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, EncampError
-from daemon.model.scheduling.stops import StopReason
 from daemon.model.storage.path_mounts import has_all_paths_in
 from daemon.model.storage.volume import (
     BACKUP,
@@ -33,7 +31,8 @@ from daemon.model.storage.volume import (
 from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import apply_register
-from daemon.state.apply.stops import stop_alloc
+from daemon.state.apply.standbys import found_anew
+from daemon.state.apply.stops import stop_user
 from daemon.state.apply.uploads import keep_for_snapshots
 from daemon.state.commands import (
     BackupRepositoryCreate,
@@ -262,13 +261,6 @@ def _stop_users(
     return {user.job_id for user in users}
 
 
-def stop_user(draft: Draft, user: Allocation) -> None:
-    """Stop an allocation for a volume operation, unless it is stopped already."""
-    before = draft.tables.allocs.bare(user.id)
-    if before is not None and not before.server_terminal:
-        stop_alloc(draft, before, StopReason.VOLUME)
-
-
 def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
     """Give each copy the name and id of its volume, and keep the old directory as a superseded copy."""
     table = draft.tables.volumes
@@ -282,6 +274,7 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
         old = by_name[copy.copy_of]
         if copy in in_place and copy.node_id == old.node_id:
             _keep_swapped(draft, old, copy)
+            found_anew(draft, old)
             continue
         # above both, so that a late report about one directory is never taken for the other
         revision = max(old.revision, copy.revision) + 1
@@ -313,6 +306,7 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
         for record in (current, superseded):
             draft.put(table, replace(record, revision=revision, modify_index=draft.index))
         move_bindings(draft, old, copy.node_id)
+        found_anew(draft, current)
 
 
 def _keep_swapped(draft: Draft, volume: DynamicVolume, copy: DynamicVolume) -> None:

@@ -31,6 +31,7 @@ from daemon.model.storage.volume import (
 )
 from daemon.state import since
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.standbys import found_anew
 from daemon.state.apply.volume_operations import fail
 from daemon.state.commands import (
     BindingsRelease,
@@ -64,7 +65,11 @@ def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
             draft.changes.result = Conflict(f'volume "{volume.name}" {obstacle}', volume_id=volume.id)
             return
     for volume in command.volumes:
+        stored = draft.tables.volumes.get(volume.key)
         draft.put_volume(volume)
+        is_import_next = volume.is_unfilled and not (stored and stored.is_unfilled)
+        if is_import_next:
+            found_anew(draft, volume)
         is_new = not volume.modify_index
         # a new record for an existing directory may hold the anonymous volumes of running allocations
         if is_new and volume.directory:

@@ -316,7 +316,8 @@ def _is_rehearsal(session: Session) -> bool:
 
 def _summaries_with_copies(session: Session, namespace: str) -> list[VolumeSummary]:
     pages = session.pages(VOLUME_SUMMARIES, namespace=namespace, allow_stale=False)
-    return [each for page in pages for each in page.summaries if each.volume.state != DELETING]
+    kept = (each for page in pages for each in page.summaries if each.volume.state != DELETING)
+    return [each for each in kept if not each.volume.is_standby]
 
 
 def _summaries(session: Session, namespace: str) -> list[VolumeSummary]:

@@ -81,6 +81,17 @@ def _has_spare_node(state: State, job: Job, group: TaskGroup) -> bool:
     return False
 
 
+def require_replaceable(state: State, row: Database, volume: DynamicVolume) -> None:
+    """Raises Conflict, unless a drain would give this volume's instance another node."""
+    job, group = state.job(row.namespace, row.job_id), state.databases.group(row)
+    name = f"{row.job_id}/{row.group}"
+    can_hand_over = volume.is_standby or row.store.successors
+    if job is None or group is None or not (row.store.is_writable and can_hand_over):
+        raise Conflict(f"the database {name} needs its instance there now; see `encamp db status {name}`")
+    if not _has_spare_node(state, job, group):
+        raise Conflict(f"no other node can take its instance of the database {name}; add one")
+
+
 def successor_for_drain(state: State, row: Database) -> str:
     """The standby that is to take over because the primary's node is being drained; or ""."""
     store = row.store

@@ -76,7 +76,9 @@ def uses_of(state: State, job: Job) -> Iterator[Use]:
     volumes = [
         volume
         for volume in state.volumes.all()
-        if volume.namespace == job.namespace and not volume.copy_of and volume.state != DELETING
+        if volume.namespace == job.namespace
+        and not (volume.copy_of or volume.is_standby)
+        and volume.state != DELETING
     ]
     for group in copied_groups(job):
         homes = {binding.node_id for binding in bindings if binding.group == group.name}

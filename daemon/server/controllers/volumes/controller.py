@@ -32,7 +32,7 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.grants import Grants
 from daemon.server.controllers.launches.pauses import awaits_run
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes, on_topic
-from daemon.server.controllers.volumes import first_backups, freezes, rules
+from daemon.server.controllers.volumes import databases, first_backups, freezes, rules
 from daemon.server.controllers.volumes.found import successor
 from daemon.server.controllers.volumes.meetings import Meetings
 from daemon.server.controllers.volumes.migrations import awaits_migration
@@ -273,6 +273,8 @@ class VolumeController(Controller):
             await self.end_step(volume, step=None, error=error.message)
             return
         users = state.volumes.users(records, leaving=operation.kind == MOVE)
+        if operation.kind == BACKUP:
+            users = [user for user in users if not state.databases.is_instance(user)]
         is_overdue = operation.is_scheduled and now_ns - operation.modify_time_ns >= rules.BACKUP_WAIT_NS
         if operation.is_scheduled and not is_overdue and first_backups.awaits_release(state, records, now_ns):
             return
@@ -360,9 +362,12 @@ class VolumeController(Controller):
             raise InvalidInput(
                 f'volume "{volume.name}" has no backup block; `encamp help backups` shows how to add one'
             )
+        if why := databases.why_no_backup(state, volume):
+            raise Conflict(why)
         if not (with_companions or volume.backup.is_of_one_moment):
             return [volume]
-        return freezes.with_other_nodes(state, backed_up_together(state, volume))
+        together = freezes.with_other_nodes(state, backed_up_together(state, volume))
+        return [each for each in together if not databases.why_no_backup(state, each)]
 
     def _new_local_operation(
         self, volume: DynamicVolume, kind: str, steps: tuple[Step, ...]
@@ -397,6 +402,7 @@ class VolumeController(Controller):
                 performer=performers.setdefault(volume.node_id, volume.id),
                 source_node_id=volume.node_id,
                 target_node_id=volume.node_id,
+                is_base_backup=databases.needs_base_backup(state, volume),
             )
             record = replace(volume, operation=own, awaits_first_backup=False)
             if volume.backup.schedule == first.backup.schedule:

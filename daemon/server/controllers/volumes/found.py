@@ -50,13 +50,13 @@ def record_for(state: State, node: Node, reported: DynamicVolume, new_id: str) -
     is_name_taken = any(other.namespace == record.namespace and other.name == name for other in volumes)
     if record.copy_of or is_name_taken:
         word = "replaced" if record.superseded_by else "found"
-        return replace(record, name=f"{name}.{word}-{new_id[:8]}", copy_of=name)
+        return replace(record, name=f"{name}.{word}-{new_id[:8]}", copy_of=name, is_standby=False)
     return record
 
 
 def successor(state: State, volume: DynamicVolume) -> DynamicVolume | None:
     """The copy to which the data went, perhaps through several moves and restores that the state does not know."""
-    if volume.state != UNAVAILABLE or volume.copy_of or volume.step:
+    if volume.state != UNAVAILABLE or volume.copy_of or volume.step or volume.is_standby:
         return None
     # a node reports a superseded directory with the error `outdated(<new place>)`; follow the chain of these errors
     copies_by_error = {

@@ -37,6 +37,7 @@ from daemon.model.storage.volume import (
     bindings_in_force,
 )
 from daemon.scheduler.ids import Ids
+from daemon.server.controllers.volumes.databases import require_movable, require_restorable
 from daemon.server.controllers.volumes.placement import (
     VolumesByNode,
     is_remote,
@@ -194,6 +195,7 @@ class Planner:
         """Plan the move of a volume, and of those that go with it, to this node or the best one. Raises: Conflict."""
         volumes, slots = together(self.state, volume)
         for each in volumes:
+            require_movable(self.state, each)
             require_idle(self.state, each)
             if not each.plugin_id:
                 raise Conflict(
@@ -245,6 +247,7 @@ class Planner:
     ) -> tuple[DynamicVolume, ...]:
         for each in volumes:
             require_idle(self.state, each, needs_data=False)
+            require_restorable(self.state, each)
             _require_visible_restore(self.state, each, in_place=request.in_place, is_alone=len(volumes) == 1)
         away = out_of_reach(self.state, volumes[0])
         if away and not request.force:

@@ -150,7 +150,7 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
     """The next revision of a volume. Raises: InvalidInput, Conflict."""
     if stored.state == DELETING:
         raise Conflict(f'volume "{stored.name}" is being deleted')
-    if stored.copy_of or stored.step:
+    if stored.copy_of or stored.step or stored.is_standby:
         what = "is busy; wait for it, or use `encamp volume cancel`" if stored.step else f"is {stored.status}"
         raise Conflict(f'volume "{stored.name}" cannot be changed: it {what}')
     for key in ("name", "plugin_id", "node_id", "node_pool", "host_path"):
@@ -208,8 +208,11 @@ def find_volume(state: State, namespace: str, text: str) -> DynamicVolume:
     """The only volume with this name, or with an id that begins like this. Raises: NotFound, InvalidInput."""
     in_namespace = (each for each in state.volumes.all() if each.namespace == (namespace or DEFAULT))
     may_be_id = len(text) >= _ID_MIN
-    found = [each for each in in_namespace if each.name == text or (may_be_id and each.id.startswith(text))]
-    found = [each for each in found if not each.is_standby] or found
+    found = [
+        each
+        for each in in_namespace
+        if (each.name == text and not each.is_standby) or (may_be_id and each.id.startswith(text))
+    ]
     if not found:
         raise NotFound(f"no volume has the name or id {text!r}; `encamp volume list` lists all")
     if len(found) > 1:

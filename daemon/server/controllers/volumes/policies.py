@@ -45,10 +45,8 @@ def with_policies(
     """The records of these volumes, by name, with their new blocks. Raises: EncampError."""
     records = []
     for name, policy in sorted(policies.items()):
-        named = (
-            each for each in context.state.volumes.all() if (each.namespace, each.name) == (namespace, name)
-        )
-        stored = next(named, None)
+        named = (each for each in context.state.volumes.all() if each.key[:2] == (namespace, name))
+        stored = next((each for each in named if not each.is_standby), None)
         if stored and stored.backup and stored.owner == policy.project and policy.only_softens(stored.backup):
             # an unchanged project needs no further right. If its volume is busy, the next submission does this
             if stored.state == READY and not stored.step:

@@ -18,6 +18,7 @@ from daemon.model.policies import PeriodicConfig
 from daemon.model.scheduling.disruption import Availability
 from daemon.model.scheduling.stops import StopReason
 from daemon.model.storage.volume import BACKUP, MOVE, DynamicVolume, Step
+from daemon.server.controllers.volumes.databases import needs_base_backup
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
@@ -60,7 +61,7 @@ def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, 
 
     A `before` command needs a running task. If there is none, the volumes are kept offline during the backup instead.
     """
-    policies = [each.backup for each in volumes if each.backup is not None]
+    policies = [each.backup for each in volumes if each.backup and not needs_base_backup(state, each)]
     jobs = (state.job(user.namespace, user.job_id) for user in state.volumes.users(volumes, leaving=False))
     is_unused = all(job is not None and job.is_one_off for job in jobs)
     if not any(each.stop_tasks or (each.before and is_unused) for each in policies):

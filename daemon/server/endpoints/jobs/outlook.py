@@ -120,7 +120,7 @@ def _of_group(
     nodes = tuple(sorted(node.name for node in map(state.node, node_ids) if node is not None))
     if job.ends(group) or not nodes:
         return GroupOutlook(group=group.name, nodes=nodes)
-    if group.postgres is not None:
+    if group.postgres is not None and group.postgres.standby:
         return GroupOutlook(
             group=group.name, nodes=_of_database(state, job, group, volumes), on_loss=OnLoss.FAILS_OVER
         )

@@ -8,8 +8,10 @@ from daemon.api.access import Role
 from daemon.model.errors import Conflict
 from daemon.model.node import RemovedNode
 from daemon.model.security.join_token import hash_secret
+from daemon.model.storage.volume import DynamicVolume
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.autopilot.controller import remove_server
+from daemon.server.controllers.databases.rules import require_replaceable
 from daemon.server.endpoints.base import Endpoints, Parts
 from daemon.server.endpoints.machines.servers import ServerEndpoints
 from daemon.server.nodes import evals
@@ -31,7 +33,15 @@ class RemovalEndpoints(Endpoints):
         servers = self._servers.seen()
         machine = removal.find_machine(state, [*servers, *self._servers.former()], text)
         planner = self._leader().volumes.planner()
-        return removal.plan(state, servers, machine, planner.fleet, planner.move)
+
+        def try_move(volume: DynamicVolume) -> None:
+            row = state.databases.in_volume(volume)
+            if row is not None and state.volumes.is_replicated(volume):
+                require_replaceable(state, row, volume)
+            else:
+                planner.move(volume)
+
+        return removal.plan(state, servers, machine, planner.fleet, try_move)
 
     @handles(api.REMOVAL_PLAN)
     async def plan(self, request: api.IdQuery, call: Call) -> api.RemovalPlan:

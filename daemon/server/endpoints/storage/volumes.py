@@ -108,6 +108,7 @@ class VolumeEndpoints(Endpoints):
             beside="",
             restored_in_place="",
             identity="",
+            is_standby=False,
             recorded_kind=None,
             recorded_owner="",
             mounted_at=tuple(place[:1000] for place in request.volume.mounted_at[:MOUNTED_AT_MAX]),

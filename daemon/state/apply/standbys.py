@@ -1,0 +1,52 @@
+"""Apply: gives up the standbys of a replicated database, whose data is always kept. Pure."""
+
+from msgspec.structs import replace
+
+from daemon.model.storage.database import Database, Store
+from daemon.model.storage.volume import DynamicVolume
+from daemon.state.apply.draft import Draft
+from daemon.state.apply.stops import stop_user
+from daemon.state.databases import Databases, member_name
+from daemon.state.volumes import Volumes
+
+
+def retire(draft: Draft, row: Database, volume: DynamicVolume) -> None:
+    """Its data stays, because the primary may be lost before another standby has its own."""
+    for user in Volumes(draft.tables).users([volume], leaving=False):
+        stop_user(draft, user)
+    primary = Databases(draft.tables).volumes(row).get(row.store.primary)
+    superseded = replace(
+        volume,
+        name=f"{volume.name}.replaced-{volume.storage_id[:8]}",
+        copy_of=volume.name,
+        superseded_by=primary.place if primary is not None else "a volume that is gone",
+        is_standby=False,
+        revision=volume.revision + 1,
+        modify_index=draft.index,
+    )
+    draft.remove(draft.tables.volumes, volume.key)
+    draft.put(draft.tables.volumes, superseded)
+
+
+def retire_all(draft: Draft, row: Database) -> None:
+    for volume in Databases(draft.tables).volumes(row).values():
+        if volume.is_standby:
+            retire(draft, row, volume)
+
+
+def found_anew(draft: Draft, volume: DynamicVolume) -> None:
+    """If it is a database's volume, let the data that it has just got begin that database anew.
+
+    A standby of the replaced data counts as having every commit, and would take over.
+    """
+    databases = Databases(draft.tables)
+    row = databases.in_volume(volume)
+    if row is None:
+        return
+    primary = databases.volumes(row).get(row.store.primary)
+    if primary is not None and primary.key != volume.key:
+        return  # somebody has given another volume the same name
+    store = Store(primary=member_name(volume), leader_index=draft.index)
+    row = replace(row, store=store, modify_index=draft.index)
+    draft.put(draft.tables.databases, row)
+    retire_all(draft, row)
