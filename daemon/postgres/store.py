@@ -133,7 +133,7 @@ class EncampStore(dcs.AbstractDCS):
         """Only the latest line, which names the timeline: the whole would grow with every start."""
         return self._note("history", json.dumps(json.loads(value)[-1:]))
 
-    def watch(self, leader_version: Any, timeout: float) -> bool:
+    def watch(self, _leader_version: Any, timeout: float) -> bool:
         is_woken = self.event.wait(timeout)
         self.event.clear()
         return is_woken

@@ -29,6 +29,7 @@ USED_ELSEWHERE = {
             for name in ("do_*", "log_message", "handle_error", "server_bind")
         ),
     ],
+    "Patroni": ["daemon/postgres/store.py:*", "daemon/postgres/patroni_process.py:*"],
     "PyYAML": ["daemon/template/functions/yaml_text.py:ignore_aliases"],
     "pytest": ["plugins/kit.py:test_*", "plugins/pytest_option.py:pytest_*"],
     "Textual": ["tui/*:action_*", "tui/*:on_*", "tui/*:render_line", "tui/dialogs.py:_on_paste"],
