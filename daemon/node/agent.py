@@ -72,7 +72,7 @@ from daemon.node.report import Reporter
 from daemon.node.restart import announce_stop
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.deps import RunnerDeps, ServeApi
-from daemon.node.runner.taskconfig import NodeView
+from daemon.node.runner.taskconfig import NodeView, Placed
 from daemon.node.serve.endpoints import NodeEndpoints
 from daemon.node.serve.volumes import VolumeEndpoints
 from daemon.node.servers import KnownServers
@@ -452,9 +452,7 @@ class NodeAgent:
             volumes=self._volumes,
             check_mounted=self._machine.volume_probe.check_mounted,
             csi=self._csi,
-            databases=NodeDatabases(
-                self._server, self.identity, config.state_path / "postgres", self.runners.values
-            ),
+            databases=self._databases(),
             fetch_disk=self._migration.fetch,
             uploads=self.uploads,
             holds=self.runners.__contains__,
@@ -511,6 +509,12 @@ class NodeAgent:
     async def traffic(self, alloc_id: str = "") -> MeshTrafficResponse:
         """The counters of the service mesh, for one allocation or for all. Raises: Unavailable."""
         return await self._mesh.traffic(alloc_id) if self._mesh is not None else MeshTrafficResponse()
+
+    def _databases(self) -> NodeDatabases:
+        def living() -> list[Placed]:
+            return [runner.placed for runner in self.runners.values() if not runner.done.is_set()]
+
+        return NodeDatabases(self._server, self.identity, self.config.state_path / "postgres", living)
 
     def _view(self) -> NodeView:
         view = NodeView.of(self.node, self.config.region, self._host_env)

@@ -11,7 +11,7 @@ from daemon.model.errors import EncampError
 from daemon.model.storage.database import LEASE_S, Ask, Reply
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
-lazy from daemon.node.runner.alloc_runner import AllocRunner
+from daemon.node.runner.taskconfig import Placed
 lazy from daemon.postgres import runtime
 
 #: Patroni repeats a request, which may then go to another server.
@@ -26,10 +26,10 @@ class NodeDatabases:
         server: ServerPort,
         identity: Identity,
         directory: Path,
-        runners: Callable[[], Iterable[AllocRunner]],
+        living: Callable[[], Iterable[Placed]],
     ) -> None:
-        """`directory`: for the runtime."""
-        self._runners = runners
+        """`directory`: for the runtime. `living`: the allocations that have not ended."""
+        self._living = living
         self._server = server
         self._identity = identity
         self._directory = directory
@@ -42,11 +42,9 @@ class NodeDatabases:
                 path = await in_thread(runtime.prepare, self._directory)
             except SubprocessError as error:
                 raise OSError(f"the runtime of Patroni cannot be made: {error}") from None
-            living = (
-                each for each in self._runners() if each.alloc_id != alloc_id and not each.done.is_set()
-            )
+            others = (each for each in self._living() if each.alloc.id != alloc_id)
             # another instance may run on that of an earlier version
-            if not any(runner.placed.group.postgres for runner in living):
+            if not any(each.group.postgres for each in others):
                 await in_thread(runtime.forget_unused, self._directory, [path])
             return path
 

@@ -195,7 +195,7 @@ PLANNED: dict[str, Fault] = {
     "reboot": _reboot,
     "release": _release,
 }
-KINDS = FAULTS | PLANNED
+KINDS = PLANNED | FAULTS
 
 
 def standby_round(kinds: Sequence[str], cluster: Cluster) -> None:

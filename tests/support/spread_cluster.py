@@ -111,6 +111,7 @@ class Cluster:
                     await self.kit.report(
                         self.kit.nodes[alloc.node_id], ready, ClientStatus.RUNNING, healthy=True
                     )
+            # sleep: in virtual time
             await asyncio.sleep(3)
 
     def nodes(self, group):

@@ -27,6 +27,11 @@ def check_postgres(job: Job, group: TaskGroup, report: Report) -> None:
     main = [task for task in group.tasks if task.lifecycle is None]
     is_container = len(main) == 1 and main[0].driver in CONTAINER_DRIVERS
     inner.need(is_container, "", "a database with a standby needs one main task, which is a container")
+    # the end of its container is what stops a primary that has lost its lock
+    shares_pids = any(task.config.get("pid_mode") for task in main)
+    inner.need(
+        not shares_pids, "", "a database cannot share its processes with others", "remove its pid mode"
+    )
     has_own_count = group.count not in (0, 1, group.postgres.instances) or group.scaling is not None
     report.need(not has_own_count, "count", "the number of instances follows from standby", "remove it")
     _check_volume(job, group, inner)

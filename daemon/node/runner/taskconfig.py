@@ -157,13 +157,14 @@ def build(
     """The driver's configuration. Blocking (see the module docstring). Raises: DriverError, OSError, InvalidInput."""
     alloc, task = placed.alloc, placed.task(name)
     capabilities, delivered, devices = start.capabilities, start.delivered, start.devices
+    secrets = delivered.secrets
     env, interpolator = environment_of(
         placed,
         task,
         layout=layout,
         node=node,
         capabilities=capabilities,
-        secrets=delivered.secrets,
+        secrets=secrets,
         devices=devices.env,
     )
     # the task's files belong to this user already, so templates cannot change it

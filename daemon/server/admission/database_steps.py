@@ -5,8 +5,9 @@ from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import KILL_TIMEOUT_MAX_S, Job, Task, TaskGroup
 from daemon.model.storage.volume import DynamicVolume
 from daemon.server.controllers.databases.rules import original_volume, standby_volume
 from daemon.server.submission import Submission
@@ -14,15 +15,24 @@ from daemon.state.state import State
 
 #: fewer cannot lose one, and still record a failover.
 _SERVERS_MIN = 3
+_STOP_NS = KILL_TIMEOUT_MAX_S * NS_PER_S
 #: the official images have a VOLUME there.
 _HOME = "/var/lib/postgresql"
 
 
-def count_instances(submission: Submission) -> Job:
-    def counted(group: TaskGroup) -> TaskGroup:
-        return replace(group, count=group.postgres.instances) if group.postgres and group.count else group
+def complete_groups(submission: Submission) -> Job:
+    """Set their counts, and give their servers the time for a clean stop, after which no new clone is needed."""
 
-    return replace(submission.job, task_groups=tuple(map(counted, submission.job.task_groups)))
+    def patient(task: Task) -> Task:
+        return task if task.lifecycle else replace(task, kill_timeout_ns=max(task.kill_timeout_ns, _STOP_NS))
+
+    def completed(group: TaskGroup) -> TaskGroup:
+        if group.postgres is None:
+            return group
+        count = group.postgres.instances if group.count else 0
+        return replace(group, count=count, tasks=tuple(map(patient, group.tasks)))
+
+    return replace(submission.job, task_groups=tuple(map(completed, submission.job.task_groups)))
 
 
 def require_own_count(submission: Submission) -> None:

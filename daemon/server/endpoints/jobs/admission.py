@@ -103,7 +103,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Change(pins.keep_pins, only=Feature.IMAGES_OR_FILES),
     Change(oom_default.fail_on_oom_by_default),
     Check(job_steps.check_specification),
-    Change(database_steps.count_instances, only=Feature.DATABASE),
+    Change(database_steps.complete_groups, only=Feature.DATABASE),
     Check(database_steps.check_images, only=Feature.DATABASE),
     Check(database_steps.check_machines, only=Feature.DATABASE),
     Check(pins.check_pins, only=Feature.IMAGES_OR_FILES),

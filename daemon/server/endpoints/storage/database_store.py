@@ -57,8 +57,8 @@ class DatabaseStoreEndpoints(Endpoints):
     async def ask(self, request: api.InstanceRequest, call: Call) -> api.InstanceResponse:
         """Read or change the store. Raises: NotFound, Unavailable."""
         context, ask = self._context, request.ask
-        if ask.change is not None:
-            # a server that has been deposed must renew no lease
+        if ask.change is not None or not ask.wait_s:
+            # a server that has been deposed must neither renew a lease nor show an old record
             await context.read_barrier()
         alloc, row, member = self._find(request)
         leases = self._leader().databases.leases[row.key]

@@ -113,5 +113,6 @@ class DatabaseEndpoints(Endpoints):
         amount = f", at least {size(lag_bytes)} of the log" if lag_bytes else ""
         return (
             f"the commits that only {names.get(row.store.primary, 'the former primary')} has{amount}. If it returns, "
-            "its data is kept as a superseded volume"
+            "its data is kept as a superseded volume. Switch that machine off first: cut off from the others, "
+            "it goes on writing"
         )
