@@ -1,10 +1,14 @@
 """Operations about replicated databases. Pure."""
 
+from enum import StrEnum
+
 from daemon.api.access import InNamespace, OwnNode, Target
 from daemon.api.base import Answer, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
+from daemon.model.storage.backup import ExpectedStorage, RepositoryAccess
 from daemon.model.storage.database import Activity, Ask, Reply
+from daemon.model.storage.wal_archive import Archive
 
 
 class DatabaseQuery(Query, frozen=True, kw_only=True):
@@ -39,6 +43,11 @@ class DatabaseStatus(Wire, frozen=True, kw_only=True):
     #: in words, with the remedy if something is wrong.
     verdict: str = ""
     instances: tuple[InstanceStatus, ...] = ()
+    #: every moment between these times of day can be restored; 0: none can.
+    restorable_from_ns: int = 0
+    restorable_until_ns: int = 0
+    #: why none can, or why the archive does not go on.
+    archive_problem: str = ""
 
 
 class DatabaseResponse(Answer, frozen=True, kw_only=True):
@@ -65,6 +74,36 @@ class HandoverResponse(Answer, frozen=True, kw_only=True):
     loss: str = ""
 
 
+class DatabaseRestoreRequest(Write, frozen=True, kw_only=True):
+    """Replace the data by what it was at this time of day."""
+
+    job_id: str
+    group: str = ""
+    time_ns: int
+    dry_run: bool = False
+
+
+class DatabaseCopyRequest(Write, frozen=True, kw_only=True):
+    """Replace the data by the newest that the backups of another database have."""
+
+    job_id: str
+    group: str = ""
+    source_namespace: str = ""
+    source_job_id: str
+    source_group: str = ""
+    dry_run: bool = False
+
+
+class DatabaseRestorePlan(Answer, frozen=True, kw_only=True):
+    """The restore of this volume brings the data of `time_ns`."""
+
+    group: str = ""
+    volume_id: str = ""
+    time_ns: int = 0
+    #: the archive has not reached that time yet, so it cannot begin.
+    is_awaited: bool = False
+
+
 class InstanceRequest(Write, frozen=True, kw_only=True):
     """A node asks for one of its instances."""
 
@@ -87,6 +126,41 @@ class BriefingResponse(Answer, frozen=True, kw_only=True):
         return f"BriefingResponse({self.member})"
 
 
+class ArchiveReport(Write, frozen=True, kw_only=True):
+    """A node says what it has done since its last order, and asks for the next."""
+
+    node_id: str
+    secret_id: str
+    alloc_id: str
+    archive: Archive = Archive()
+
+
+class Duty(StrEnum):
+    """What a node does with the spool of an instance."""
+
+    WAIT = "wait"
+    #: remove it, because no log is wanted.
+    DISCARD = "discard"
+    #: remove what the primary's node has uploaded.
+    TRIM = "trim"
+    UPLOAD = "upload"
+
+
+class ArchiveOrder(Answer, frozen=True, kw_only=True):
+    storage_id: str
+    duty: Duty = Duty.WAIT
+    line: str = ""
+    #: the position up to which the log is archived.
+    end: int = 0
+    #: the rest is for an upload. This is the repository of the volume.
+    access: RepositoryAccess | None = None
+    expected: ExpectedStorage = ExpectedStorage()
+    cluster: str = ""
+    #: the clusters whose uploads may be removed, and the time of day from which the log must stay.
+    removable: tuple[str, ...] = ()
+    kept_from_ns: int = 0
+
+
 # fmt: off
 DATABASE_STATUS = Operation(
     "Database.Status", DatabaseQuery, DatabaseResponse, Kind.LEADER_READ,
@@ -94,6 +168,15 @@ DATABASE_STATUS = Operation(
 DATABASE_HANDOVER = Operation(
     "Database.Handover", HandoverRequest, HandoverResponse, Kind.WRITE,
     needs=InNamespace("register-job", of=Target("job", "job_id")), http="PUT /v1/encamp/job/{job_id}/handover")
+DATABASE_RESTORE = Operation(
+    "Database.Restore", DatabaseRestoreRequest, DatabaseRestorePlan, Kind.WRITE,
+    needs=InNamespace("host-volume-restore", of=Target("job", "job_id")), http=None)
+#: it also needs host-volume-export in the namespace of the source.
+DATABASE_COPY = Operation(
+    "Database.Copy", DatabaseCopyRequest, DatabaseRestorePlan, Kind.WRITE,
+    needs=InNamespace("host-volume-restore", of=Target("job", "job_id")), http=None)
+NODE_REPORT_ARCHIVE = Operation(
+    "Node.ReportArchive", ArchiveReport, ArchiveOrder, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
 NODE_BRIEF_INSTANCE = Operation(
     "Node.BriefInstance", InstanceRequest, BriefingResponse, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
 NODE_ASK_STORE = Operation(

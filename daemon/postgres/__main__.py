@@ -8,12 +8,13 @@ import msgspec
 
 from daemon.model.errors import InvalidInput
 from daemon.model.storage.database import Activity, Briefing, Initialize, Store
-from daemon.postgres import cloning, first_process, founding, guard, volume
+from daemon.postgres import cloning, copies, first_process, founding, guard, roles, volume
 from daemon.postgres.configuration import write_configuration
 from daemon.postgres.first_process import StopSignal, say
 from daemon.postgres.image import Image, inspect_image
 from daemon.postgres.node import SECRETS
 from daemon.postgres.presence import Presence, Stopped
+from daemon.postgres.replay import replay
 from daemon.postgres.settings import check_settings, read_settings
 
 
@@ -48,7 +49,10 @@ def _serve(image: Image, briefing: Briefing, presence: Presence, stop: StopSigna
             f"the database is of PostgreSQL {store.major}, but the image has {image.major}; go back to an image of "
             f"{store.major}"
         )
-    volume.claim(image.data, Path(briefing.volume_path).resolve())
+    root = Path(briefing.volume_path).resolve()
+    # its files may be only for root
+    for_copy = copies.statements(root)
+    volume.claim(image.data, root)
     volume.discard_unfinished_clone(image.data)
     if not store.system_id and not volume.has_database(image.data):
         founding.create(image, presence)
@@ -59,7 +63,9 @@ def _serve(image: Image, briefing: Briefing, presence: Presence, stop: StopSigna
     settings = read_settings(image)
     _remove_stale_locks(image, settings)
     if not store.system_id:
-        founding.adopt(image, settings, briefing.password, presence)
+        replay(image, root, presence)
+        founding.adopt(image, settings, for_copy + roles.statements(briefing.password), presence)
+        copies.mark_done(root)
         initialize = Initialize(system_id=image.system_id(), major=image.major)
         store = presence.wait_for_store(lambda store: store.system_id, initialize)
     if _belongs(image, store, briefing.member):

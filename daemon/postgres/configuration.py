@@ -5,14 +5,17 @@ is on no disk, and a full disk does not keep Patroni from changing a setting. Th
 """
 
 import json
+import shlex
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from daemon.model.storage.database import Briefing
+from daemon.model.storage.wal_archive import SEGMENT_S, SPOOL
 from daemon.postgres import roles
 from daemon.postgres.image import Image, as_arguments
+from daemon.postgres.runtime import PYTHON_SCRIPT
 from daemon.postgres.settings import CHOICES, MINIMUMS
 
 #: the same in every container, because Patroni recovers from a crash with the arguments of the last start.
@@ -48,7 +51,7 @@ def patroni_configuration(briefing: Briefing, image: Image, settings: Mapping[st
     api = f"{briefing.address}:{API_PORT}"
     admin = {"username": roles.ADMIN, "password": briefing.password}
     replication = {"username": roles.REPLICATION, "password": briefing.password}
-    enforced = _enforced(image, settings)
+    enforced = _enforced(image, settings) | _archiving(briefing, image, settings)
     options = {name: value for name, value in image.options.items() if name not in _REPLACED}
     return {
         "name": NAME_PREFIX + briefing.member,
@@ -98,6 +101,20 @@ def _enforced(image: Image, settings: Mapping[str, str]) -> dict[str, str]:
         disk_mb = shutil.disk_usage(image.data).total // 2**20
         enforced["max_slot_wal_keep_size"] = f"{min(disk_mb // 10, 16384)}MB"
     return enforced
+
+
+def _archiving(briefing: Briefing, image: Image, settings: Mapping[str, str]) -> dict[str, str]:
+    """None for a user who archives the log. The node turns it on and off with the spool, which needs no restart."""
+    if settings["archive_mode"] != "off":
+        return {}
+    spool = shlex.quote(f"{briefing.volume_path}/{SPOOL}").replace("%", "%%")
+    limit_bytes = min(shutil.disk_usage(image.data).total // 10, 16 << 30)
+    return {
+        "archive_mode": "always",
+        "archive_timeout": f"{SEGMENT_S}s",
+        "archive_library": "",
+        "archive_command": f"test ! -d {spool} || {PYTHON_SCRIPT} -m daemon.postgres.spool %p {spool} {limit_bytes}",
+    }
 
 
 def _dynamic(briefing: Briefing, settings: Mapping[str, str]) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from daemon.model.errors import InvalidInput
-from daemon.postgres import roles, volume
+from daemon.postgres import volume
 from daemon.postgres.first_process import has_ended
 from daemon.postgres.image import Image, as_arguments
 from daemon.postgres.presence import Presence
@@ -29,8 +29,8 @@ def create(image: Image, presence: Presence) -> None:
     """
     entrypoint = subprocess.Popen([*image.command, "-c", "listen_addresses="], start_new_session=True)
     volume.become_owner()
-    presence.wait(lambda: has_ended(entrypoint) or _final_server(image.data, entrypoint.pid), may_stop=False)
-    server = _final_server(image.data, entrypoint.pid)
+    presence.wait(lambda: has_ended(entrypoint) or ready_server(image.data, entrypoint.pid), may_stop=False)
+    server = ready_server(image.data, entrypoint.pid)
     if server is None:
         raise InvalidInput(
             f"the image's entrypoint ended with status {entrypoint.returncode} before it had started the "
@@ -40,7 +40,7 @@ def create(image: Image, presence: Presence) -> None:
     presence.wait(lambda: has_ended(entrypoint), may_stop=False)
 
 
-def _final_server(data: Path, session: int) -> int | None:
+def ready_server(data: Path, session: int) -> int | None:
     """Its process, once it is ready. The server for the scripts is in another session, as pg_ctl starts it."""
     with contextlib.suppress(OSError, ValueError):
         pid, *_, status = (data / "postmaster.pid").read_text().splitlines()
@@ -49,8 +49,8 @@ def _final_server(data: Path, session: int) -> int | None:
     return None
 
 
-def adopt(image: Image, settings: Mapping[str, str], password: str, presence: Presence) -> None:
-    """Add the roles in single-user mode, which needs nobody's password. Raises: InvalidInput, Stopped."""
+def adopt(image: Image, settings: Mapping[str, str], statements: str, presence: Presence) -> None:
+    """Run the SQL for the roles in single-user mode, which needs nobody's password. Raises: InvalidInput, Stopped."""
     standby_signal = image.data / "standby.signal"
     if standby_signal.exists() and settings["primary_conninfo"]:
         raise InvalidInput(
@@ -61,7 +61,7 @@ def adopt(image: Image, settings: Mapping[str, str], password: str, presence: Pr
     server = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
     assert server.stdin is not None
     with contextlib.suppress(BrokenPipeError), server.stdin:
-        server.stdin.write(roles.statements(password).encode())
+        server.stdin.write(statements.encode())
     presence.wait(lambda: has_ended(server))
     if server.returncode:
         raise InvalidInput("cannot add encamp's roles through the database `postgres`; the reason is above")

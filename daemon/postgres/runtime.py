@@ -31,6 +31,7 @@ _OPTIONAL_PACKAGES = ("six", "typing_extensions")
 _OWN_MODULES = (
     *("__init__", "model/__init__", "model/base", "model/errors"),
     *("model/security/__init__", "model/security/acl", "model/storage/__init__", "model/storage/database"),
+    "model/storage/wal_archive",
 )
 _UNUSED = re.compile(
     r"(site|dist)-packages|tests?|config-.*|idlelib|turtle.*|_?tkinter.*|ensurepip|venv|pydoc.*|unittest|_pyrepl"

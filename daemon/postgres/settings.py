@@ -35,7 +35,7 @@ _OTHERS = (
         "listen_addresses",
     ),
     *("port", "cluster_name", "max_slot_wal_keep_size", "wal_sender_timeout", "wal_receiver_timeout"),
-    *("synchronous_standby_names", "primary_conninfo"),
+    *("synchronous_standby_names", "primary_conninfo", "archive_mode"),
 )
 
 

@@ -230,6 +230,15 @@ class Restic:
         found = _backups([*own.values(), *copied])
         return next((each for each in reversed(found) if each.cluster in (cluster, UNNAMED)), None)
 
+    async def with_tags(self) -> list[tuple[int, str, dict[str, str]]]:
+        """The time of day, the id and the tags of each snapshot, the oldest first."""
+        found = []
+        for each in await self._listed():
+            time_ns = int(datetime.fromisoformat(each["time"]).timestamp() * NS_PER_S)
+            tags = {name: value for name, _, value in (tag.partition("=") for tag in each.get("tags") or ())}
+            found.append((time_ns, each["id"][:8], tags))
+        return sorted(found, key=lambda snapshot: snapshot[0])
+
     async def tags_of(self, snapshot_id: str) -> list[str]:
         listed = (snapshot for snapshot in await self._listed() if snapshot["id"].startswith(snapshot_id))
         return [tag for snapshot in listed for tag in snapshot.get("tags") or ()]
@@ -302,6 +311,10 @@ class Restic:
         """Their data stays until the next `prune`."""
         if snapshots:
             await self._run(_Run(stall_s=_FORGET_S), "forget", *snapshots)
+
+    async def free_space(self) -> None:
+        """Remove the data of forgotten snapshots."""
+        await self._run(_Run(), "prune")
 
     async def forget_uploads(self, cluster: str, spared: str = "") -> None:
         own = [each["id"] for each in await self._listed() if each.get("tags") == [_UPLOAD + cluster]]

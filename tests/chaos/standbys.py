@@ -20,7 +20,11 @@ from tests.chaos.timeline import JOBS, Explained
 from tests.support.postgres_images import official_image
 
 JOB = "orders"
-_ALERTS = (*alerts.of_failed_work(JOB), Explained(f"job/default/{JOB}/*", alerts.JOB_LAG_S, JOB), *alerts.VOLUMES)
+_ALERTS = (
+    *alerts.of_failed_work(JOB),
+    Explained(f"job/default/{JOB}/*", alerts.JOB_LAG_S, JOB),
+    *alerts.VOLUMES,
+)
 _GAP_MAX_S = 30
 #: longer than any lease.
 _FAULT_S = 35

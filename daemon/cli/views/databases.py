@@ -1,9 +1,10 @@
 """Views of replicated databases."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from daemon.api.databases import DatabaseStatus, InstanceStatus
-from daemon.cli.terminal.text import Report, section, short, table
+from daemon.cli.terminal.text import Report, clean, iso, section, short, table
+from daemon.model.base import NS_PER_S
 from plugins.sizes import size
 
 _HEADER = ("Node", "Role", "Activity", "Lag", "Has All Commits", "Allocation")
@@ -12,8 +13,18 @@ _HEADER = ("Node", "Role", "Activity", "Lag", "Has All Commits", "Allocation")
 def status(databases: Sequence[DatabaseStatus]) -> Report:
     report: Report = []
     for database in databases:
-        report += section(database.group, [*table(_HEADER, map(_row, database.instances)), database.verdict])
+        lines = [*table(_HEADER, map(_row, database.instances)), database.verdict, *_archive(database)]
+        report += section(database.group, lines)
     return report
+
+
+def _archive(database: DatabaseStatus) -> Iterator[str]:
+    if database.restorable_from_ns:
+        # the next full second
+        from_ns = min(database.restorable_from_ns + NS_PER_S, database.restorable_until_ns)
+        yield f"Any moment from {iso(from_ns)} to {iso(database.restorable_until_ns)} can be restored."
+    if database.archive_problem:
+        yield clean(f"{database.archive_problem}.")
 
 
 def _row(instance: InstanceStatus) -> tuple[str, ...]:

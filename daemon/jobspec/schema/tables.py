@@ -742,7 +742,7 @@ SCHEDULE = job_block("schedule", Schedule, IN_PLACE,
 )
 POSTGRES = job_block("postgres", Postgres, DESTRUCTIVE,
     "The group's main task is a PostgreSQL server, which gets standbys and fails over.",
-    Key("standby", "How many standbys it has, each on a node of its own.", ALLOWED, default="required"),
+    Key("standby", "How many standbys it has, each on a node of its own. It may be 0.", ALLOWED, default="required"),
     Key("strict", "While no standby follows, commits wait.", ALLOWED),
 )
 GROUP = job_block("group", TaskGroup, IN_PLACE,

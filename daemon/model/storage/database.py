@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from daemon.model.base import Wire
 from daemon.model.security.acl import Sealed
+from daemon.model.storage.wal_archive import Archive
 
 #: the leader's lock, and the entry of a member, end so long after their last renewal.
 LEASE_S = 14.0
@@ -103,6 +104,7 @@ class Database(Wire, frozen=True, kw_only=True):
     #: the password of encamp's roles in it.
     secret: Sealed | None = None
     store: Store = Store()
+    archive: Archive = Archive()
     modify_index: int = 0
 
     @property

@@ -24,8 +24,8 @@ UNNAMED = "0.4"
 OWN_SCHEDULE = "schedule=own"
 #: the tasks did not run; that was by a freeze; the action of `before` has run.
 PAUSED, FROZEN, RAN_BEFORE = "paused", "frozen", "before"
-#: a running PostgreSQL has written it.
-BASE_BACKUP = "base-backup"
+#: a running PostgreSQL has written it; its line of history; and the position at which its log ends.
+BASE_BACKUP, LINE, LOG_END = "base-backup", "line", "log-end"
 #: half the size is a sharp drop only if at least this much is missing.
 _DROP_BYTES = 1 << 20
 
@@ -80,7 +80,7 @@ class Release(Wire, frozen=True, kw_only=True):
 class Snapshot(Wire, frozen=True, kw_only=True):
     """`id`: the short one. `time_ns`: the time of day. The sizes are None while they are unknown."""
 
-    newer: ClassVar[dict[str, int]] = {"was_frozen": 7, "is_base_backup": 7}
+    newer: ClassVar[dict[str, int]] = {"was_frozen": 7, "is_base_backup": 7, "line": 7, "log_end": 7}
 
     id: _Word
     time_ns: int
@@ -92,6 +92,9 @@ class Snapshot(Wire, frozen=True, kw_only=True):
     was_paused: bool = False
     was_frozen: bool = False
     is_base_backup: bool = False
+    #: for that, see daemon/model/storage/wal_archive.py.
+    line: _Word = ""
+    log_end: int = 0
     ran_before: bool = False
     #: its writer has not restored another's state, and so has also written the snapshots without tags.
     is_original: bool = False
@@ -103,6 +106,7 @@ class Snapshot(Wire, frozen=True, kw_only=True):
     def tagged(cls, id_: str, time_ns: int, tags: Sequence[str]) -> Snapshot:
         values = {name: value[:64] for name, _, value in (tag.partition("=") for tag in tags)}
         took_over_s = values.get("took-over", "")
+        log_end = values.get(LOG_END, "")
         return cls(
             id=id_,
             time_ns=time_ns,
@@ -111,6 +115,8 @@ class Snapshot(Wire, frozen=True, kw_only=True):
             was_paused=PAUSED in values,
             was_frozen=FROZEN in values,
             is_base_backup=BASE_BACKUP in values,
+            line=values.get(LINE, ""),
+            log_end=min(int(log_end), 2**62) if log_end.isdecimal() else 0,
             ran_before=RAN_BEFORE in values,
             is_original="original" in values,
             took_over_ns=min(int(took_over_s), 2**33) * NS_PER_S if took_over_s.isdecimal() else 0,

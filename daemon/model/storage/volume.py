@@ -145,7 +145,12 @@ class OperationResult(Wire, frozen=True, kw_only=True):
 class VolumeOperation(Wire, frozen=True, kw_only=True):
     """A move, restore or backup; see daemon/state/apply/volume_operations.py."""
 
-    newer: ClassVar[dict[str, int]] = {"max_freeze_ns": 7, "is_base_backup": 7}
+    newer: ClassVar[dict[str, int]] = {
+        "max_freeze_ns": 7,
+        "is_base_backup": 7,
+        "replay_until_ns": 7,
+        "is_copy": 7,
+    }
 
     id: str
     kind: str
@@ -171,6 +176,10 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     max_freeze_ns: int = 0
     #: this record's database copies its own data, and is neither frozen nor stopped with the others.
     is_base_backup: bool = False
+    #: this record's database replays its archived log until this time of day; 0: it replays none.
+    replay_until_ns: int = 0
+    #: it gets the data of another database.
+    is_copy: bool = False
     #: the id of the record that runs restic for all of them, or for those of its node if a backup has several.
     performer: str = ""
     #: the writer whose snapshots are restored.

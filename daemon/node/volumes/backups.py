@@ -21,13 +21,14 @@ from daemon.model.storage.backup import not_removed
 from daemon.model.storage.directories import INNER_DISK_ADVICE, is_inner_copy
 from daemon.model.storage.local_data import data_paths
 from daemon.model.storage.path_mounts import written_subpaths
-from daemon.model.storage.snapshots import BASE_BACKUP, FROZEN, PAUSED, RAN_BEFORE, Snapshot
+from daemon.model.storage.snapshots import BASE_BACKUP, FROZEN, LOG_END, PAUSED, RAN_BEFORE, Snapshot
 from daemon.model.storage.volume import DynamicVolume, Step, VolumeOperation
-from daemon.node.volumes import directories, still
+from daemon.node.volumes import directories, replay, still
 from daemon.node.volumes.actions import run_action
 from daemon.node.volumes.base_backup import take_base_backup
 from daemon.node.volumes.freeze import require_freezable
 from daemon.node.volumes.inner_disks import inner_disks
+from daemon.node.volumes.log_repository import log_repository
 from daemon.node.volumes.mirror import TICK_NS
 from daemon.node.volumes.moment import Meet, Moment, in_pass
 from daemon.node.volumes.pause import Volumes
@@ -410,7 +411,7 @@ class Backups:
         """Raises: Conflict, also if restic has read a stand-in, which has only zeros."""
         tags = [*tags, *await self._own_tags(member, copy.source)]
         if member.record.is_in_base_backup:
-            tags.append(BASE_BACKUP)
+            tags += BASE_BACKUP, f"{LOG_END}={await in_thread(replay.end_of_log, copy.path)}"
         else:
             tags += PAUSED, FROZEN
             await in_thread(copy.seal)
@@ -506,6 +507,24 @@ class Backups:
 
         await self._for_each_volume(restore)
         await self._for_each_volume(unwrap)
+        await self._for_each_volume(self._fetch_log)
+
+    async def _fetch_log(self, member: _Member) -> None:
+        """For a database that goes on beyond its base backup."""
+        operation = member.record.operation
+        if operation is None or not operation.replay_until_ns:
+            return
+        path = await self._path(member)
+        if operation.is_copy:
+            await in_thread(replay.mark_as_copy, path)
+        listed = (each for each in await member.restic.snapshots() if each.id == member.order.snapshot[:8])
+        base = next(listed, None)
+        if base is None:
+            raise Conflict(f"the snapshot {member.order.snapshot} was removed meanwhile; try again")
+        if base.line:
+            restic = log_repository(member.order.access, self._site.config.state_path)
+            async with self._place_for_stills() as place:
+                self.warnings += await replay.fetch_log(restic, base, operation.replay_until_ns, path, place)
 
 
 def _other_disk(path: str, tags: Sequence[str]) -> list[str]:

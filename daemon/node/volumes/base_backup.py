@@ -17,7 +17,7 @@ from daemon.fetch.compression import Damaged
 from daemon.model.errors import Conflict
 from daemon.model.storage.volume import DynamicVolume
 from daemon.node.services.script import OutputTail
-from daemon.node.volumes import archives, files
+from daemon.node.volumes import archives, files, spool
 from daemon.node.volumes.site import Site, User
 from daemon.node.volumes.spare_room import spare_bytes
 from daemon.postgres.runtime import PYTHON
@@ -75,6 +75,8 @@ async def _send(instance: User, sending: socket.socket) -> None:
 
 def _make_place(source: str, copy: str) -> None:
     os.makedirs(copy, 0o700)
+    # so that the archive goes on from this backup
+    spool.open_spool(source).close()
     with Folder.at(source) as root:
         _require_room(copy, sum(facts.st_size for facts in files.sizes(root)))
 

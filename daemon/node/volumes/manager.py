@@ -69,6 +69,7 @@ from daemon.node.volumes.plugins import VolumePlugins, VolumeProblem
 from daemon.node.volumes.site import Site
 from daemon.rpc.timeouts import NODE_REPORT_CALL_S
 from plugins.driver import DriverError
+lazy from daemon.node.volumes.archiver import Archiver
 lazy from daemon.node.volumes.directories import has_only_folders
 lazy from daemon.node.volumes.still import remove as remove_stills
 
@@ -299,6 +300,10 @@ class VolumeManager:
         written = {subpath for group in groups for subpath in written_subpaths(group, record)}
         missing = await asyncio.to_thread(self._inner_disks.missing, record.storage_id, path, written)
         return directory._replace(missing_disk=missing)
+
+    async def archive_log(self, alloc_id: str) -> None:
+        """For an instance of a database, until the caller is cancelled."""
+        await Archiver(self._site, self, alloc_id).run()
 
     def new_pause(self, records: Sequence[DynamicVolume]) -> Pause:
         """Create one pause for the users of these volumes. The caller begins and ends it."""

@@ -124,6 +124,8 @@ NAMED = {
     "Ingress.SetAcme": "acme.directory | acme.email acme.skip_check",
     "Ingress.SetUI": "route.host | route.tls route.allow",
     "Route.Retry": "host",
+    "Database.Copy": "job_id | group source_namespace source_job_id source_group dry_run",
+    "Database.Restore": "job_id | group time_ns dry_run",
     "Database.Handover": "job_id | group node force dry_run",
     "Job.SetMaintenance": "job_id | enabled allow",
     "Job.SetOutagePage": "job_id",

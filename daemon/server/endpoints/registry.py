@@ -62,6 +62,7 @@ from daemon.server.endpoints.storage.backup_targets import BackupTargetEndpoints
 from daemon.server.endpoints.storage.blobs import BlobEndpoints
 from daemon.server.endpoints.storage.csi import CSIEndpoints
 from daemon.server.endpoints.storage.data_rollback import DataRollbackEndpoints
+from daemon.server.endpoints.storage.database_restores import DatabaseRestoreEndpoints
 from daemon.server.endpoints.storage.database_store import DatabaseStoreEndpoints
 from daemon.server.endpoints.storage.databases import DatabaseEndpoints
 from daemon.server.endpoints.storage.purges import PurgeEndpoints
@@ -69,6 +70,7 @@ from daemon.server.endpoints.storage.uploads import UploadEndpoints
 from daemon.server.endpoints.storage.volume_data import VolumeDataEndpoints
 from daemon.server.endpoints.storage.volume_steps import VolumeStepEndpoints
 from daemon.server.endpoints.storage.volumes import VolumeEndpoints
+from daemon.server.endpoints.storage.wal_archives import WalArchiveEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
 from daemon.server.endpoints.templates import TemplateEndpoints
 from daemon.server.endpoints.usage import UsageEndpoints
@@ -89,6 +91,8 @@ _SUBJECTS: tuple[type[Endpoints], ...] = (
     DataRollbackEndpoints,
     DatabaseEndpoints,
     DatabaseStoreEndpoints,
+    DatabaseRestoreEndpoints,
+    WalArchiveEndpoints,
     DeploymentEndpoints,
     DiskEndpoints,
     EnvEndpoints,

@@ -5,10 +5,12 @@ from msgspec.structs import replace
 from daemon.model.errors import Conflict
 from daemon.model.storage.database import Acquire, Database, Leave, changed
 from daemon.model.storage.volume import DynamicVolume
+from daemon.model.storage.wal_archive import Archive
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.standbys import retire, retire_all
 from daemon.state.apply.volume_operations import fail, move_bindings
 from daemon.state.commands import (
+    DatabaseArchive,
     DatabaseChange,
     DatabaseCreate,
     DatabaseHandover,
@@ -53,6 +55,10 @@ def apply_change(draft: Draft, command: DatabaseChange) -> None:
             draft.changes.result = Conflict(_MEANWHILE)
             return
         _promote(draft, volumes[store.primary], old and _without_operation(draft, old))
+    is_founding = store.system_id != row.store.system_id
+    is_forced = store.primary != row.store.primary and not row.store.is_safe(store.primary)
+    if is_founding or is_forced:
+        row = replace(row, archive=Archive(line=f"{draft.time_ns:x}"))
     _put(draft, replace(row, store=store))
     draft.put_evals(command.evaluations)
 
@@ -101,6 +107,13 @@ def apply_handover(draft: Draft, command: DatabaseHandover) -> None:
     else:
         handover = replace(command.handover, index=draft.index)
         _put(draft, replace(row, store=replace(row.store, handover=handover)))
+
+
+@applies(DatabaseArchive)
+def apply_archive(draft: Draft, command: DatabaseArchive) -> None:
+    row = draft.tables.databases.get(command.key)
+    if row is not None and row.archive.line == command.archive.line:
+        _put(draft, replace(row, archive=command.archive))
 
 
 @applies(StandbyRetire)

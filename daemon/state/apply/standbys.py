@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from daemon.model.storage.database import Database, Store
 from daemon.model.storage.volume import DynamicVolume
+from daemon.model.storage.wal_archive import Archive
 from daemon.state.apply.draft import Draft
 from daemon.state.apply.stops import stop_user
 from daemon.state.databases import Databases, member_name
@@ -47,6 +48,6 @@ def found_anew(draft: Draft, volume: DynamicVolume) -> None:
     if primary is not None and primary.key != volume.key:
         return  # somebody has given another volume the same name
     store = Store(primary=member_name(volume), leader_index=draft.index)
-    row = replace(row, store=store, modify_index=draft.index)
+    row = replace(row, store=store, archive=Archive(), modify_index=draft.index)
     draft.put(draft.tables.databases, row)
     retire_all(draft, row)

@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.model.storage.database import Change, Database, Handover
+from daemon.model.storage.wal_archive import Archive
 from daemon.state.commands.base import Command
 
 
@@ -34,6 +35,15 @@ class DatabaseHandover(Command, frozen=True, kw_only=True):
     key: str
     handover: Handover
     leader_index: int = 0
+
+
+class DatabaseArchive(Command, frozen=True, kw_only=True):
+    """Store how far the archive is, unless another line has begun."""
+
+    since: ClassVar[int] = 7
+
+    key: str
+    archive: Archive
 
 
 class StandbyRetire(Command, frozen=True, kw_only=True):

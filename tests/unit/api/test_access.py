@@ -111,6 +111,7 @@ Upload.Write                        register-job                 operator
 Node.AskStore                       -                            node
 Node.AwaitRelease                   -                            node
 Node.BriefInstance                  -                            node
+Node.ReportArchive                  -                            node
 Node.WatchIngress                   -                            node
 Node.ReportLoad                     -                            node
 Notifier.Compare                    cluster:manage               operator
@@ -157,6 +158,8 @@ ClientVolume.Import                 -
 ClientVolume.Read                   -
 Connect.Rotate                      keyring:rotate               operator
 Connect.Status                      read-job                     operator reader
+Database.Copy                       host-volume-restore          operator
+Database.Restore                    host-volume-restore          operator
 Database.Handover                   register-job                 operator
 Database.Status                     read-job                     operator reader
 Deployment.Allocations              read-job                     operator reader

@@ -15,11 +15,12 @@ from daemon.model.storage.volume import Step
 from daemon.server.endpoints.storage.volume_data import VolumeDataEndpoints
 from tests.unit.server.test_databases import db, site
 from tests.unit.server.test_frozen_backups import MEDIA
-from tests.unit.server.test_spread_projects import BACKUP, STOPPING_BACKUP
 
 __all__ = ["site"]
 
 DATA = "shop-data"
+BACKUP = ", backup: {target: offsite, cron: never}"
+STOPPING_BACKUP = ", backup: {target: offsite, cron: never, stop_tasks: true}"
 
 
 async def details(site, name=DATA):
@@ -49,12 +50,13 @@ def listing(site, step, order):
     known = site.stored.setdefault(order.access.location, [])
     if step in (Step.BACKUP, Step.PAUSED_BACKUP):
         now_ns = site.cluster.kit.server.context.clock.wall_ns()
-        known.append(Snapshot.tagged(f"{sum(map(len, site.stored.values())):08}", now_ns, order.tags))
+        tags = (*order.tags, f"log-end={site.log_end}")
+        known.append(Snapshot.tagged(f"{sum(map(len, site.stored.values())):08}", now_ns, tags))
     return tuple(known)
 
 
 async def started(site, *others, backup=BACKUP):
-    site.stored = {}
+    site.stored, site.log_end = {}, 100
     await site.cluster.deploy(db(), *others, top="spread: true" + backup)
     return await site.found()
 

@@ -45,6 +45,7 @@ TASK_HOOKS = [
         lambda c: c.placed().group.postgres and not c.task.lifecycle,
         provides_secrets=True,
     ),
+    HookEntry(".wal_archive:WalArchiveHook", lambda c: c.placed().group.postgres and not c.task.lifecycle),
     HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
     HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),
     HookEntry(".templates:TemplateHook", lambda c: c.task.templates, provides_secrets=True),

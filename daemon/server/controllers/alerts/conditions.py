@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
+from daemon.health import wal_archives
 from daemon.health.batch import START_NS, overdue_launch
 from daemon.health.databases import verdict_of
 from daemon.health.deadlines import Deadlines
@@ -67,11 +68,14 @@ def _of_assessment(
 
 
 def of_databases(state: State) -> Iterator[Alert]:
-    """The replicated databases that take no writes, or could not lose their primary."""
+    """The replicated databases that take no writes, could not lose their primary, or are not archived."""
     for row in state.databases.all():
         job, group = state.job(row.namespace, row.job_id), state.databases.group(row)
         if job is None or job.stop or group is None or not group.count or not row.store.system_id:
             continue
+        if problem := wal_archives.problem_of(state, row):
+            text = "the newest commits of {} could not be restored"
+            yield about_job(job.key, "job/{}/archive", text, group=row.group, details=(f"{problem}.",))
         verdict = verdict_of(state, row)
         if not verdict.is_protected:
             text = "{} has no standby that could take over" if verdict.is_writable else "{} takes no writes"

@@ -51,6 +51,10 @@ class DatabaseController(Controller):
         #: by the key of a database.
         self.leases: defaultdict[str, Leases] = defaultdict(Leases)
 
+    def archived_ns(self, row: Database) -> int:
+        """The time of day until which its archive has every commit."""
+        return max(row.archive.through_ns, self.leases[row.key].archived_ns) if row.archive.end else 0
+
     def reset(self) -> None:
         self._job_keys = {job.key for job in self._context.state.jobs() if _has_database(job)}
 

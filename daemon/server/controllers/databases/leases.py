@@ -14,6 +14,8 @@ class Leases:
 
     #: by member: how far it has the log.
     positions: dict[str, int] = field(default_factory=dict)
+    #: the archive has every commit until this time of day, which goes on while nothing is written.
+    archived_ns: int = 0
     _heard_s: dict[str, float] = field(default_factory=dict)
     #: by member: when it was last seen to follow the primary, or there was none.
     _followed_s: dict[str, float] = field(default_factory=dict)

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from daemon.dependencies.restores import running_workers
 from daemon.fleet.fleet import Fleet
+from daemon.health import wal_archives
 from daemon.model.alloc import STOP_NOW
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus, Trigger
@@ -98,7 +99,11 @@ class VolumeController(Controller):
         self._unidentified: set[str] = set()
 
     def subscriptions(self) -> list[Subscription]:
-        return [on_topic("volumes", self.wake), on_nodes(self._observe_nodes)]
+        return [
+            on_topic("volumes", self.wake),
+            on_topic("databases", self.wake),
+            on_nodes(self._observe_nodes),
+        ]
 
     def _observe_nodes(self, nodes: Changed[Node]) -> None:
         """Wake for drains that move volumes, and for nodes whose volumes lack an identity."""
@@ -161,6 +166,7 @@ class VolumeController(Controller):
         if not due_ns:
             return None
         if due_ns > wall_ns and not self._is_first_backup_due(volume):
+            await self._begin_base_for_archive(volume)
             return min(_IDLE_S, (due_ns - wall_ns) / NS_PER_S)
         await self._begin_scheduled_backup(volume)
         return _IDLE_S
@@ -307,6 +313,16 @@ class VolumeController(Controller):
                 await self._context.propose(
                     BackupRepositoryUpdate(time_ns=now_ns, key=row.key, error=error.message)
                 )
+
+    async def _begin_base_for_archive(self, volume: DynamicVolume) -> None:
+        """Nobody expects it, so it stops no task. And it is no scheduled one, which would remove today's others."""
+        if not wal_archives.needs_base(self._context.state, volume, self._context.clock.now_ns()):
+            return
+        try:
+            volumes = self.backup_set(volume)
+            await self.back_up([volume] if freezes.may_stop(volumes) else volumes)
+        except Conflict as error:
+            log.debug("the archive of volume %s gets its base backup later: %s", volume.name, error)
 
     async def _drain(self, node_ids: list[str]) -> None:
         """Begin the next move off these draining nodes, or record in the volume why it cannot move."""

@@ -6,9 +6,12 @@ backup instead. The volume stays in the backup of its project, so that all volum
 
 import shlex
 
+from msgspec.structs import replace
+
 from daemon.model.errors import Conflict
 from daemon.model.storage.database import Activity, Database
 from daemon.model.storage.volume import DynamicVolume
+from daemon.model.storage.wal_archive import LATEST_NS
 from daemon.server.controllers.volumes.placement import out_of_reach
 from daemon.state.state import State
 
@@ -69,3 +72,9 @@ def require_restorable(state: State, volume: DynamicVolume) -> None:
                 f'volume "{volume.name}" was not restored, because a standby has its data; '
                 f"`encamp db promote -force {_target(row)}` goes on with that, and can be followed by a restore"
             )
+
+
+def with_whole_log(state: State, record: DynamicVolume) -> DynamicVolume:
+    """A record of the restore of lost volumes. A database's user wants as much of its data as is left."""
+    is_database = state.databases.in_volume(replace(record, name=record.copy_of or record.name)) is not None
+    return record.operating(replay_until_ns=LATEST_NS) if is_database else record

@@ -37,7 +37,7 @@ from daemon.model.storage.volume import (
     bindings_in_force,
 )
 from daemon.scheduler.ids import Ids
-from daemon.server.controllers.volumes.databases import require_movable, require_restorable
+from daemon.server.controllers.volumes.databases import require_movable, require_restorable, with_whole_log
 from daemon.server.controllers.volumes.placement import (
     VolumesByNode,
     is_remote,
@@ -273,6 +273,8 @@ class Planner:
         if in_place and stays:
             operation = replace(operation, steps=(*operation.steps, Step.SWAP))
         records = _near_their_paths(self._records(volumes, node, operation), in_place)
+        if away and not request.snapshot:
+            records = tuple(with_whole_log(self.state, record) for record in records)
         first_copy = records[1]  # each volume is followed by its copy
         return tuple(
             record.operating(performer=first_copy.id, repository=repositories[record.copy_of or record.name])

@@ -13,6 +13,7 @@ from daemon.model.storage.backup import DAY_NS, BackupRepository, RepositoryAcce
 from daemon.model.storage.local_data import data_paths, leaves_anonymous_volume_unused
 from daemon.model.storage.path_mounts import is_reached_by_path, subpath_in
 from daemon.model.storage.snapshots import (
+    LINE,
     OWN_SCHEDULE,
     Release,
     Snapshot,
@@ -82,11 +83,13 @@ class Members:
     def tags(self, record: DynamicVolume) -> tuple[str, ...]:
         """Those of a snapshot that is taken now."""
         schedule, _ = self._retention(record)
+        database = self._state.databases.in_volume(record) if record.is_in_base_backup else None
         return (
             *self._state.volumes.writer.tags(self.repository(record).target),
             f"backup={self._operation.id[:8]}",
             schedule,
             *self._release_tags(record),
+            *([f"{LINE}={database.archive.line}"] if database is not None else ()),
         )
 
     def _for_rollbacks(self, row: BackupRepository, today: int) -> tuple[str, ...]:

@@ -25,29 +25,32 @@ from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.databases.controller import TABLE
 from daemon.server.endpoints.base import Endpoints
 from daemon.state.commands import DatabaseChange
+from daemon.state.state import State
 
 _WAIT_MAX_S = LEASE_S / 3
+
+
+def find_instance(
+    state: State, request: api.InstanceRequest | api.ArchiveReport
+) -> tuple[Allocation, Database, str]:
+    """The allocation, its database and its member. Raises: NotFound, PermissionDenied."""
+    node = authenticate(state, request.node_id, request.secret_id)
+    alloc = state.alloc(request.alloc_id)
+    row = state.databases.of_alloc(alloc) if alloc is not None and alloc.node_id == node.id else None
+    if alloc is None or row is None:
+        raise NotFound("the servers have no database for this allocation")
+    if not (member := state.databases.member_of(row, alloc)):
+        raise NotFound("the volume of this allocation was replaced")
+    return alloc, row, member
 
 
 class DatabaseStoreEndpoints(Endpoints):
     """The handlers."""
 
-    def _find(self, request: api.InstanceRequest) -> tuple[Allocation, Database, str]:
-        """The allocation, its database and its member. Raises: NotFound, PermissionDenied."""
-        state = self._context.state
-        node = authenticate(state, request.node_id, request.secret_id)
-        alloc = state.alloc(request.alloc_id)
-        row = state.databases.of_alloc(alloc) if alloc is not None and alloc.node_id == node.id else None
-        if alloc is None or row is None:
-            raise NotFound("the servers have no database for this allocation")
-        if not (member := state.databases.member_of(row, alloc)):
-            raise NotFound("the volume of this allocation was replaced")
-        return alloc, row, member
-
     @handles(api.NODE_BRIEF_INSTANCE)
     async def brief(self, request: api.InstanceRequest, call: Call) -> api.BriefingResponse:
         """Raises: NotFound, Unavailable."""
-        _, row, member = self._find(request)
+        _, row, member = find_instance(self._context.state, request)
         assert row.secret is not None
         return api.BriefingResponse(
             member=member, password=self._encrypter.open_secret(TABLE, row.key, row.secret)
@@ -60,13 +63,13 @@ class DatabaseStoreEndpoints(Endpoints):
         if ask.change is not None or not ask.wait_s:
             # a server that has been deposed must neither renew a lease nor show an old record
             await context.read_barrier()
-        alloc, row, member = self._find(request)
+        alloc, row, member = find_instance(self._context.state, request)
         leases = self._leader().databases.leases[row.key]
         leases.hear(member, ask.position, context.clock.mono_s())
         is_refused = ask.change is not None and not await self._change(alloc, row, member, ask.change)
         if ask.change is None and ask.wait_s > 0 and row.modify_index <= ask.after_index:
             await context.waiters.wait((TABLE,), min(ask.wait_s, _WAIT_MAX_S))
-        _, row, member = self._find(request)
+        _, row, member = find_instance(self._context.state, request)
         positions = {name: at for name, at in leases.positions.items() if name in row.store.members}
         reply = Reply(
             is_refused=is_refused, member=member, store=row.store, index=row.modify_index, positions=positions

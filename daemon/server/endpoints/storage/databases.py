@@ -3,6 +3,7 @@
 import shlex
 
 from daemon.api import catalog as api
+from daemon.health import wal_archives
 from daemon.health.databases import node_names, verdict_of
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
@@ -12,22 +13,34 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.databases.controller import TABLE
 from daemon.server.endpoints.base import Endpoints, blocks_on
 from daemon.state.commands import DatabaseHandover
+from daemon.state.state import State
 from plugins.sizes import size
+
+
+def _rows(state: State, job: Job, group_name: str) -> list[Database]:
+    """Raises: NotFound."""
+    groups = (group for group in job.task_groups if group_name in ("", group.name))
+    rows = list(filter(None, (state.databases.get(job, group) for group in groups)))
+    if not rows:
+        name = f"{job.id}/{group_name}" if group_name else job.id
+        raise NotFound(
+            f"{name} has no database that encamp looks after; `encamp help postgres` shows how to add one"
+        )
+    return rows
+
+
+def only_database(state: State, job: Job, group_name: str) -> Database:
+    """Raises: NotFound, InvalidInput."""
+    row, *others = _rows(state, job, group_name)
+    if others:
+        raise InvalidInput(
+            f"name one of {some_names([f'{each.job_id}/{each.group}' for each in (row, *others)])}"
+        )
+    return row
 
 
 class DatabaseEndpoints(Endpoints):
     """The handlers."""
-
-    def _rows(self, job: Job, group_name: str) -> list[Database]:
-        """Raises: NotFound."""
-        groups = (group for group in job.task_groups if group_name in ("", group.name))
-        rows = list(filter(None, (self._context.state.databases.get(job, group) for group in groups)))
-        if not rows:
-            name = f"{job.id}/{group_name}" if group_name else job.id
-            raise NotFound(
-                f"{name} has no database with a standby; `encamp help postgres` shows how to add one"
-            )
-        return rows
 
     def _lag_bytes(self, row: Database, member: str) -> int | None:
         positions = self._leader().databases.leases[row.key].positions
@@ -39,7 +52,7 @@ class DatabaseEndpoints(Endpoints):
     @blocks_on(TABLE)
     def status(self, request: api.DatabaseQuery, call: Call) -> api.DatabaseResponse:
         """Raises: NotFound."""
-        rows = self._rows(call.target, request.group)
+        rows = _rows(self._context.state, call.target, request.group)
         index = max(row.modify_index for row in rows)
         return api.DatabaseResponse(index=index, databases=tuple(map(self._status, rows)))
 
@@ -59,11 +72,16 @@ class DatabaseEndpoints(Endpoints):
             for member, name in node_names(state, row).items()
         )
         verdict = verdict_of(state, row)
+        from_ns = wal_archives.restorable_from_ns(state, row, self._context.clock.wall_ns())
+        until_ns = max(from_ns, self._leader().databases.archived_ns(row))
         return api.DatabaseStatus(
             group=row.group,
             is_writable=verdict.is_writable,
             is_protected=verdict.is_protected,
             verdict=verdict.text,
+            restorable_from_ns=from_ns,
+            restorable_until_ns=until_ns if from_ns else 0,
+            archive_problem=wal_archives.problem_of(state, row) or wal_archives.why_no_period(state, row),
             instances=tuple(sorted(instances, key=lambda each: (not each.is_primary, each.node_name))),
         )
 
@@ -71,11 +89,7 @@ class DatabaseEndpoints(Endpoints):
     async def handover(self, request: api.HandoverRequest, call: Call) -> api.HandoverResponse:
         """Ask Patroni for a switchover or, with `force`, a promotion. Raises: NotFound, InvalidInput, Conflict."""
         state = self._context.state
-        row, *others = self._rows(call.target, request.group)
-        if others:
-            raise InvalidInput(
-                f"name one of {some_names([f'{each.job_id}/{each.group}' for each in (row, *others)])}"
-            )
+        row = only_database(state, call.target, request.group)
         names = node_names(state, row)
         able = self._promotable(row) if request.force else row.store.successors
         candidates = [member for member in able if request.node in ("", names.get(member))]

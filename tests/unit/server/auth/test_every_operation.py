@@ -48,7 +48,7 @@ LEAST = {
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.MeetForFreeze Node.ReportUnlistedVolume
         Agent.SuspendTasks ClientNetwork.Check ClientNetwork.Status Node.ReportNetwork Node.WatchNetwork
-        Node.PublicAddresses Node.AwaitRelease Node.AskStore Node.BriefInstance
+        Node.PublicAddresses Node.AwaitRelease Node.AskStore Node.BriefInstance Node.ReportArchive
         Node.RegistryCredentials Node.ReadEncryptedEnv Node.WriteResult
         Node.GetUpload Node.ReadBlob Server.BlobBacklog Server.HoldBlobs Server.ReadBlob Server.WriteBlobs
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
@@ -103,7 +103,8 @@ LEAST = {
     "host-volume-export": "HostVolume.Export HostVolume.FetchFile Backup.Password",
     "host-volume-import": "HostVolume.Import",
     "host-volume-move": "HostVolume.Move",
-    "host-volume-restore": "HostVolume.Restore HostVolume.Accept Job.Rehearse Job.CancelRehearsal",
+    "host-volume-restore": """HostVolume.Restore HostVolume.Accept Job.Rehearse Job.CancelRehearsal
+        Database.Restore Database.Copy""",
     "host-volume-delete": "HostVolume.Delete HostVolume.DeleteClaim HostVolume.Confirm HostVolume.PlanPurge "
     "HostVolume.Purge HostVolume.PurgeProgress",
     "csi-list-volume": "CSIVolume.List",
@@ -147,7 +148,7 @@ OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI
     Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
     Node.MeetForFreeze Node.ReportUnlistedVolume Node.AwaitRelease Node.KeptImages
-    Node.AskStore Node.BriefInstance""".split()
+    Node.AskStore Node.BriefInstance Node.ReportArchive""".split()
 ACL = AclSettings(enabled=True, token_min_expiration_ttl_s=1)
 
 
