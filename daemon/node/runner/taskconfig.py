@@ -157,14 +157,13 @@ def build(
     """The driver's configuration. Blocking (see the module docstring). Raises: DriverError, OSError, InvalidInput."""
     alloc, task = placed.alloc, placed.task(name)
     capabilities, delivered, devices = start.capabilities, start.delivered, start.devices
-    secrets = delivered.secrets
     env, interpolator = environment_of(
         placed,
         task,
         layout=layout,
         node=node,
         capabilities=capabilities,
-        secrets=secrets,
+        secrets=delivered.secrets,
         devices=devices.env,
     )
     # the task's files belong to this user already, so templates cannot change it
@@ -179,8 +178,7 @@ def build(
         make_executable(layout, name, config.get("command"), capabilities)
     mode = _network_mode(placed.group, task, capabilities)
     network = None
-    host_servers = name_servers(node.name_servers.host, on_host=True)
-    engine_servers = name_servers(node.name_servers.engines.get(task.driver, ""), on_host=False)
+    host_servers, engine_servers = _name_servers(node, task)
     if mode == "bridge":
         network = task_network(placed.network, wanted_network(placed), name, config, interpolator)
     elif capabilities.mounts:
@@ -223,6 +221,12 @@ def build(
         run=_run_config(placed.job),
         launcher=start.launcher,
     )
+
+
+def _name_servers(node: NodeView, task: Task) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """For a container in the host's network, and for one in a network of its engine."""
+    engine = node.name_servers.engines.get(task.driver, "")
+    return name_servers(node.name_servers.host, on_host=True), name_servers(engine, on_host=False)
 
 
 def _with_login(task: Task, config: dict[str, Any], start: Start) -> dict[str, Any]:

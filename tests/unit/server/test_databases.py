@@ -22,7 +22,7 @@ from daemon.model.storage.database import (
     Sync,
 )
 from daemon.model.write import WriteId
-from daemon.server.admission import database_steps
+from daemon.server.controllers.databases import admission
 from daemon.state.commands import NodeStatusUpdate
 from tests.support.spread_cluster import spread_cluster
 
@@ -108,7 +108,7 @@ class Site:
 
 @pytest.fixture
 async def site(tmp_path, monkeypatch):
-    monkeypatch.setattr(database_steps, "_SERVERS_MIN", 1)
+    monkeypatch.setattr(admission, "_SERVERS_MIN", 1)
     async with spread_cluster(tmp_path) as cluster:
         for name in ("n1", "n2", "n3"):
             await cluster.add(name)

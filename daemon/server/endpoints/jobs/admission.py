@@ -18,7 +18,6 @@ from daemon.rpc.dispatch import Call
 from daemon.server.admission import (
     address_advice,
     consul_advice,
-    database_steps,
     env_steps,
     file_steps,
     job_steps,
@@ -32,6 +31,7 @@ from daemon.server.admission import (
 from daemon.server.context import ServerContext
 from daemon.server.controllers import dependencies
 from daemon.server.controllers.csi import jobs as csi
+from daemon.server.controllers.databases import admission as databases
 from daemon.server.controllers.disruptions import outages
 from daemon.server.controllers.ingress import admission as ingress
 from daemon.server.controllers.multiregion import admission as multiregion
@@ -103,9 +103,9 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Change(pins.keep_pins, only=Feature.IMAGES_OR_FILES),
     Change(oom_default.fail_on_oom_by_default),
     Check(job_steps.check_specification),
-    Change(database_steps.complete_groups, only=Feature.DATABASE),
-    Check(database_steps.check_images, only=Feature.DATABASE),
-    Check(database_steps.check_machines, only=Feature.DATABASE),
+    Change(databases.complete_groups, only=Feature.DATABASE),
+    Check(databases.check_images, only=Feature.DATABASE),
+    Check(databases.check_machines, only=Feature.DATABASE),
     Check(pins.check_pins, only=Feature.IMAGES_OR_FILES),
     Check(pins.check_uploaded_images, (Purpose.REGISTER, Purpose.VALIDATE), only=Feature.IMAGES_OR_FILES),
     Check(job_steps.check_region),
@@ -141,7 +141,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Guard(volumes.require_data_after_update, (Purpose.REGISTER,), only=Feature.UPDATE),
     Guard(place_steps.require_limits_for_revert, (Purpose.REVERT,)),
     Guard(job_steps.require_scalable_count, (Purpose.SCALE,)),
-    Guard(database_steps.require_own_count, (Purpose.SCALE,), only=Feature.DATABASE),
+    Guard(databases.require_own_count, (Purpose.SCALE,), only=Feature.DATABASE),
     Guard(place_steps.require_limits_for_growth, (Purpose.SCALE,)),
     Change(pins.pin_earlier_version, (Purpose.REVERT,)),
     Change(env_steps.keep_present_values, (Purpose.REVERT,)),
