@@ -9,6 +9,7 @@ import itertools
 import logging
 import os
 import stat
+import threading
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,6 +31,9 @@ from daemon.rpc.transport.endpoint import endpoint
 from daemon.rpc.transport.idle_timeout import IdleTimeouts
 from daemon.rpc.transport.preauth_limit import HANDSHAKE_S, PreauthLimit
 from daemon.rpc.transport.pump import Pump, read_parts
+
+#: two threads that change it at once would restore each other's value, and leave it changed.
+_UMASK = threading.Lock()
 
 log = logging.getLogger("encamp.rpc")
 
@@ -150,11 +154,12 @@ class Listener:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         if path.exists() and stat.S_ISSOCK(path.stat().st_mode):
             path.unlink()
-        before = os.umask(0o177)
-        try:
-            socket.bind(str(address))
-        finally:
-            os.umask(before)
+        with _UMASK:
+            before = os.umask(0o177)
+            try:
+                socket.bind(str(address))
+            finally:
+                os.umask(before)
         self._path = path
 
     def waiting_connections(self) -> int:
