@@ -140,3 +140,5 @@ def pytest_collection_finish() -> None:
     gc.collect()
     gc.freeze()
     gc.enable()
+    # an import of Patroni sets PostgreSQL's umask, which would change the files of every test
+    os.umask(0o022)
