@@ -3,10 +3,12 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.enums import NodeStatus
+from daemon.model.enums import ClientStatus, NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.monitoring.condition import Trial
 from daemon.model.storage.database import (
     LEASE_S,
     Acquire,
@@ -236,6 +238,25 @@ async def test_an_update_takes_the_standby_first_and_the_primary_only_when_that_
     await site.record(primary, standby)
     await site.cluster.settle()
     assert site.alloc(primary).job_version == 1
+
+
+@pytest.mark.parametrize(
+    ("trial", "status"),
+    [(Trial(failed_check="check health fails"), "successful"), (Trial(crashes=3), "failed")],
+    ids=["check", "crashes"],
+)
+async def test_a_change_of_role_during_a_probation_does_not_undo_the_release(site, trial, status):
+    await site.cluster.deploy(db(""))
+    await site.cluster.deploy(db())
+    primary, _ = await site.found()
+    alloc, kit = site.alloc(primary), site.cluster.kit
+    condition = replace(alloc.condition, trial=replace(trial, deployment_id=alloc.deployment_id))
+    await kit.report(
+        kit.nodes[alloc.node_id], replace(alloc, condition=condition), ClientStatus.RUNNING, healthy=True
+    )
+    await asyncio.sleep(5)
+    statuses = {each.id: each.status for each in site.state.deployments_by_job("default", "shop")}
+    assert statuses[alloc.deployment_id] == status
 
 
 async def test_a_drain_asks_for_a_switchover_and_then_moves_the_standby(site, pair):

@@ -118,7 +118,9 @@ class Release:
                 return f"{where} has crashed {crashes[alloc.name]} times{ending}"
             if condition.trial.crashes and _stays_down(alloc, group):
                 return f"{where} has crashed{ending}, and is not started again"
-            if condition.trial.failed_check and condition.stop is None and not alloc.terminal:
+            # Patroni restarts PostgreSQL when roles change, so only the `healthy_deadline` judges its checks
+            is_meant_to_run = condition.stop is None and not alloc.terminal and group.postgres is None
+            if condition.trial.failed_check and is_meant_to_run:
                 return f"{where} is unhealthy: {condition.trial.failed_check}"
         return ""
 
