@@ -19,14 +19,16 @@ def _structs_in(annotation: Any) -> Iterator[type[msgspec.Struct]]:
 
 
 def stored_fields() -> dict[str, list[str]]:
-    """By the name of each struct, the names of its fields as they are written."""
+    """By the name of each struct, the names of its fields as they are written. Namesakes share one list."""
     pending = [Envelope, Header, *(table.row_type for table in Tables().stored.values())]
     names: dict[str, list[str]] = {}
+    seen: set[type[msgspec.Struct]] = set()
     while pending:
         for struct in _structs_in(pending.pop()):
-            if struct.__name__ not in names:
+            if struct not in seen:
+                seen.add(struct)
                 fields = msgspec.structs.fields(struct)
-                names[struct.__name__] = [field.encode_name for field in fields]
+                names.setdefault(struct.__name__, []).extend(field.encode_name for field in fields)
                 # admission takes the enclosure out of every job
                 pending += [field.type for field in fields if field.name != "enclosure"]
     return names
