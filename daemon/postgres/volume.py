@@ -34,7 +34,8 @@ def check_version(data: Path, volume: Path, major: str) -> None:
     """Raises: InvalidInput, if the volume has data that this server could not read, or would overlook."""
     own = data / "PG_VERSION"
     usual = [path for pattern in ("", "*/", "*/docker/") for path in volume.glob(f"{pattern}PG_VERSION")]
-    for file in [own] if os.path.exists(own) else usual:
+    files = [own] if os.path.exists(own) else usual
+    for file in files:
         version = file.read_text().strip()
         if version != major:
             raise InvalidInput(

@@ -52,6 +52,7 @@ def closed_homes(
     homes: dict[str, set[str]] = {}
     for alloc in allocs:
         if has_closed_home(state, job, alloc, now_ns):
-            for name in (group.name for group in job.task_groups) if job.colocate else (alloc.task_group,):
+            names = [group.name for group in job.task_groups] if job.colocate else [alloc.task_group]
+            for name in names:
                 homes.setdefault(name, set()).add(alloc.node_id)
     return {name: tuple(sorted(node_ids)) for name, node_ids in homes.items()}

@@ -80,8 +80,9 @@ class DatabaseController(Controller):
     async def _create(self, job_key: tuple[str, str]) -> None:
         context = self._context
         job = context.state.job(*job_key)
-        for group in job.task_groups if job is not None else ():
-            assert job is not None
+        if job is None:
+            return
+        for group in job.task_groups:
             if group.postgres is None or context.state.databases.get(job, group) is not None:
                 continue
             volume = rules.original_volume(context.state, job, group)
