@@ -17,7 +17,7 @@ from tests.chaos import django_images, installation, self_hosting, shipping
 from tests.chaos.engine import MachineEngine
 from tests.chaos.machine import FIREWALLS
 from tests.chaos.programs import Failure, run
-from tests.chaos.rounds import ACTIONS, Round, random_rounds
+from tests.chaos.rounds import ACTIONS, STANDBYS, Round, random_rounds
 from tests.chaos.runner import Run
 from tests.chaos.sandbox import PATH, sandboxed
 from tests.support import engines, known_failures, s3
@@ -95,7 +95,8 @@ def _choose_rounds(options: argparse.Namespace) -> Iterable[Round]:
         return _for_minutes(random_rounds(seed, with_backups=options.s3), options.minutes or 10)
     if options.seed is not None:
         raise ValueError("SEED chooses random rounds: give either SEED or ROUND")
-    groups = {"all": list(ACTIONS), "known": list(dict.fromkeys(entry.round for entry in options.known))}
+    everything = [name for name in ACTIONS if name == "standby-all" or name not in STANDBYS]
+    groups = {"all": everything, "known": list(dict.fromkeys(entry.round for entry in options.known))}
     rounds = []
     for word in options.round.replace(",", " ").split():
         rounds += map(Round.parse, groups.get(word, [word]))

@@ -110,6 +110,9 @@ class Ledger(ExitStack):
                 self.enter_context(Writer(machine, self.commits, by_name=by_name))
         return self
 
+    def create_table(self) -> None:
+        self.query("create table ledger (name text primary key)")
+
     def query(self, sql: str) -> list[tuple]:
         """Raises: Failure."""
         clerks = [process for machine in self._machines for process in machine.processes(CLERK)]

@@ -1,6 +1,7 @@
 """What surrounds the machines: a private and a public network, a resolver, and a certificate authority."""
 
 import json
+import secrets
 import subprocess
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
@@ -101,8 +102,9 @@ def unplug(machine: str, networks: Collection[str] = SUBNETS) -> None:
 def dropping(*matches: str) -> Iterator[None]:
     """The switches drop the packets between machines that match any of these nftables expressions."""
     rules = "".join(f"{match} drop;" for match in matches)
-    run("nft", f"table bridge faults {{ chain links {{ type filter hook forward priority 0; {rules} }}; }}")
+    table = f"table bridge faults_{secrets.token_hex(4)}"
+    run("nft", f"{table} {{ chain links {{ type filter hook forward priority 0; {rules} }}; }}")
     try:
         yield
     finally:
-        run("nft", "delete table bridge faults")
+        run("nft", f"delete {table}")

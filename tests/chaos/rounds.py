@@ -10,6 +10,7 @@ from typing import NamedTuple
 from tests.chaos import (
     batch,
     busy_app,
+    database_recipe,
     endurance,
     faults,
     home,
@@ -88,16 +89,18 @@ RECIPES = {
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
     **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
     **_actions(_EVERYTHING, spreading.spread, home.behind_nat, self_hosting.self_hosting, batch.batch),
-    **_actions(_EVERYTHING, busy_app.busy_app),
+    **_actions(_EVERYTHING, busy_app.busy_app, database_recipe.standby_recipe),
     # last, because a spare machine would lack the new installation
     **_actions(_EVERYTHING, upgrading.upgrade),
 }
-RECIPES |= {
+STANDBYS = {
     f"standby-{name}": Action(partial(standbys.standby_round, kinds), frozenset(_EVERYTHING.split()))
-    for name, kinds in {"all": list(standbys.KINDS), **{kind: [kind] for kind in standbys.KINDS}}.items()
+    for name, kinds in {"all": standbys.KINDS, **{kind: [kind] for kind in standbys.KINDS}}.items()
 }
-BUSY = _actions(_EVERYTHING, busy_app.busy_releases)
-ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | BUSY | _actions("", operations.quiet)
+ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | STANDBYS | RECIPES
+ACTIONS |= _actions(_EVERYTHING, busy_app.busy_releases) | _actions("", operations.quiet)
+#: before which of every twelve random rounds they come.
+INTERLUDES = {3: "standby-power-loss", 6: "busy-releases", 9: "standby-partition"}
 
 
 @dataclass(frozen=True)
@@ -134,13 +137,13 @@ def _can_overlap(first: str, second: str) -> bool:
 def random_rounds(seed: int, *, with_backups: bool = False) -> Iterator[Round]:
     """Half of them begin with an operation, and four in ten have an operation beside the first action.
 
-    Now and then, the busy project comes between them.
+    Now and then, a round with a project of its own comes between them.
     `with_backups`: a backup runs before each of them, and beside each that allows it.
     """
     source = random.Random(seed)
     for number in count(1):
-        if number % 12 == 6:
-            yield Round(tuple(BUSY))
+        if interlude := INTERLUDES.get(number % 12):
+            yield Round((interlude,))
         kind = source.choice([OPERATIONS, OPERATIONS, FAULTS, SIGNALS])
         actions = [source.choice(list(kind))]
         if source.random() < 0.4:

@@ -9,7 +9,7 @@ import pytest
 from tests.chaos import alerts, audits, checks, play, report
 from tests.chaos.play import Result
 from tests.chaos.programs import Crash, Failure, Refusal, run
-from tests.chaos.rounds import ACTIONS, ENDURANCE, RECIPES, Round, random_rounds
+from tests.chaos.rounds import ACTIONS, ENDURANCE, RECIPES, STANDBYS, Round, random_rounds
 from tests.chaos.timeline import Health, Message, Request, Step, Timeline
 from tests.support import known_failures
 from tests.support.known_failures import KnownFailure
@@ -253,6 +253,7 @@ def test_random_rounds_reach_every_action_and_can_be_repeated_by_name():
         "quiet",
         *ENDURANCE,
         *RECIPES,
+        *STANDBYS.keys() - {"standby-power-loss", "standby-partition"},
     }
     assert {len(round_.actions) for round_ in rounds} == {1, 2}
     assert [Round.parse(str(round_)) for round_ in rounds] == rounds
