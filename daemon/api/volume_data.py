@@ -320,6 +320,13 @@ class NodeVolumeRequest(Query, frozen=True, kw_only=True):
     hidden: Annotated[tuple[Text, ...], Meta(max_length=1000)] = ()
 
 
+class VolumeRoom(Answer, frozen=True, kw_only=True):
+    #: of the volume, if one was named.
+    used_bytes: Size = 0
+    #: what a new volume may take on the node's disk.
+    room_bytes: Size = 0
+
+
 _OF_NODE = Servers(of=Target("node"))
 
 # fmt: off
@@ -375,6 +382,8 @@ NODE_FETCH_FILES = Operation(
     "Node.FetchVolumeFiles", FetchFilesRequest, FilePage, Kind.LOCAL_READ, needs=OwnNode(), http=None)
 READ_FILES = Operation(
     "ClientVolume.Read", NodeVolumeRequest, FilePage, Kind.READ, served_by="node", needs=_OF_NODE, http=None)
+MEASURE_VOLUME = Operation(
+    "ClientVolume.Measure", NodeVolumeRequest, VolumeRoom, Kind.READ, served_by="node", needs=_OF_NODE, http=None)
 READ_ARCHIVE = Operation(
     "ClientVolume.Export", NodeVolumeRequest, Empty, Kind.READ, served_by="node", is_stream=True,
     needs=_OF_NODE, http=None)

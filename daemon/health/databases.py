@@ -54,7 +54,11 @@ def verdict_of(state: State, row: Database) -> Verdict:
         if member != store.leader
     ]
     if not standbys:
-        return Verdict(not is_strict, False, f"{effect}, and no other node can take a standby; add a node.")
+        return Verdict(
+            not is_strict,
+            False,
+            f"{effect}, and no other node can take a standby; add one, or free disk space.",
+        )
     return Verdict(not is_strict, False, f"{effect}: {', '.join(standbys)}; {logs}.")
 
 

@@ -1,4 +1,4 @@
-"""Which groups have no say in whether a change of values succeeds. Pure.
+"""Which groups have no say in whether a change succeeds. Pure.
 
 Theory: a change is judged by what it changes. A group that it leaves alone, and that fails already, says nothing about
 it. That is decided once, before the change, so a group that breaks during the rollout is not excused.
@@ -11,6 +11,7 @@ from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scheduling.disruption import Availability
 from daemon.model.scheduling.stops import StopReason
+from daemon.model.storage.database import Activity
 from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
 
@@ -20,13 +21,29 @@ def failing_bystanders(state: State, current: Job, changed: Job, now_ns: int) ->
     names = set()
     for group in current.task_groups:
         allocs = _instances(state, current, group)
-        numbers = {alloc.job_version for alloc in allocs}
-        versions = (state.job_version(*current.key, number) for number in numbers)
-        is_untouched = all(leaves_alone(version, changed, group.name) for version in versions)
+        is_untouched = _is_untouched(state, changed, group, allocs)
         if group.once or not is_untouched or _is_being_released(state, current, group):
             continue
         assessor = Assessor(state, current, group, Purpose.UPDATE, now_ns)
         if any(_is_failing(assessor, alloc) for alloc in allocs):
+            names.add(group.name)
+    return names
+
+
+def unprotected_databases(state: State, changed: Job) -> set[str]:
+    """The databases that take writes but lack a standby, and that `changed` would leave as they are.
+
+    Their clients need no standby, and a new one may take hours.
+    """
+    names = set()
+    for group in changed.task_groups:
+        row = state.databases.get(changed, group) if group.postgres is not None else None
+        if row is None or not row.store.is_writable:
+            continue
+        is_untouched = _is_untouched(state, changed, group, _instances(state, changed, group))
+        activities = [member.activity for member in row.store.members.values()]
+        following = activities.count(Activity.STREAMING) if row.store.successors else 0
+        if is_untouched and following < group.count - 1:
             names.add(group.name)
     return names
 
@@ -40,6 +57,12 @@ def needed_by_change(current: Job, changed: Job) -> set[str]:
     )
     dependencies = (dependency for group in restarted for dependency in changed.dependencies(group))
     return {dependency.group for dependency in dependencies if dependency.job in ("", changed.id)}
+
+
+def _is_untouched(state: State, changed: Job, group: TaskGroup, allocs: list[AllocOutline]) -> bool:
+    numbers = {alloc.job_version for alloc in allocs}
+    versions = (state.job_version(*changed.key, number) for number in numbers)
+    return all(leaves_alone(version, changed, group.name) for version in versions)
 
 
 def _instances(state: State, job: Job, group: TaskGroup) -> list[AllocOutline]:

@@ -4,6 +4,7 @@ Theory: a node's verdict is final, so the counters of a deployment describe the 
 promotes itself, it must also be true that its instances work now.
 """
 
+import math
 from collections import defaultdict
 from collections.abc import Collection
 from typing import NamedTuple
@@ -11,6 +12,7 @@ from typing import NamedTuple
 from daemon.health.availability import Assessor, Purpose
 from daemon.health.conditions import is_paused
 from daemon.model.alloc import Allocation, AllocOutline
+from daemon.model.base import NS_PER_S
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
 from daemon.model.releases.deployment import Deployment
@@ -29,6 +31,8 @@ class Regression(NamedTuple):
     healthy_deadline_ns: int
     #: it serves again, and only has to keep running for a while.
     is_settling: bool = False
+    #: for a database: how long ago a standby was last copying its data. No earlier wait counts.
+    since_clone_s: float = math.inf
 
 
 def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regression]:
@@ -54,8 +58,14 @@ def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regre
             down = [alloc for alloc in failing if assessor.of(alloc) is not Availability.SETTLING]
             worst = (down or failing)[0]
             deadline_ns = group.update.healthy_deadline_ns
-            found.append(Regression(group.name, worst.id, deadline_ns, is_settling=not down))
+            since_clone_s = _since_clone_s(state, job, group, now_ns)
+            found.append(Regression(group.name, worst.id, deadline_ns, not down, since_clone_s))
     return found
+
+
+def _since_clone_s(state: State, job: Job, group: TaskGroup, now_ns: int) -> float:
+    database = state.databases.get(job, group)
+    return math.inf if database is None else (now_ns - database.cloning_until_ns(now_ns)) / NS_PER_S
 
 
 def unavailable_allocs[A: AllocOutline](

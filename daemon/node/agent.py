@@ -177,7 +177,7 @@ class NodeAgent:
         )
         self.shutdown = Shutdown(self.runners, lambda is_absent: self._heartbeat.set_absent(is_absent))
         self.access_endpoints = AccessEndpoints(self.runners, exec_disabled=config.client.disable_remote_exec)
-        self.volume_endpoints = VolumeEndpoints(lambda: self._volumes)
+        self.volume_endpoints = VolumeEndpoints(lambda: self._volumes, config.volumes_path)
         self.preflight_endpoints = PreflightEndpoints(lambda name: self._drivers.get(name))
         self.image_endpoints = ImageEndpoints(lambda: self._drivers, lambda: self.uploads, self.runners.get)
         self.usage = UsageRecorder(self._machine.usage, lambda: self._probes.resources(config))

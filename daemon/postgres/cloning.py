@@ -17,20 +17,28 @@ from daemon.postgres.first_process import has_ended, say
 from daemon.postgres.image import Image
 from daemon.postgres.presence import Presence
 
+#: a release waits for as long as copies are made, so they must end.
+_ATTEMPTS = 5
 _RETRY_S = 2.0
 #: a primary that has vanished is noticed within 30 s.
 _CONNECTION = "connect_timeout=5 keepalives_idle=10 keepalives_interval=5 keepalives_count=4"
 
 
 def clone(image: Image, briefing: Briefing, presence: Presence) -> None:
-    """Try until it has worked. Raises: InvalidInput, Stopped."""
+    """Raises: InvalidInput, Stopped."""
     if volume.entries(image.data):
         raise InvalidInput(
             f"{image.data} has files but no database; move them away, or set PGDATA to a new folder"
         )
-    while not _copy(image, briefing, presence):
+    for _ in range(_ATTEMPTS):
+        if _copy(image, briefing, presence):
+            break
         volume.discard_unfinished_clone(image.data)
         time.sleep(_RETRY_S)
+    else:
+        raise InvalidInput(
+            f"the copy of the primary's data has failed {_ATTEMPTS} times; the reason is above"
+        )
     draft = image.data / volume.CLONE
     for path in list(draft.iterdir()):
         path.move_into(image.data)

@@ -24,6 +24,8 @@ from daemon.server.controllers.autoscaling.controller import Autoscaler
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.csi.controller import CSIController
 from daemon.server.controllers.databases.controller import DatabaseController
+from daemon.server.controllers.databases.room import Room
+from daemon.server.controllers.databases.standby_volumes import StandbyVolumeController
 from daemon.server.controllers.dependencies import DependencyController
 from daemon.server.controllers.deployments.controller import DeploymentController
 from daemon.server.controllers.deployments.probation_controller import ProbationController
@@ -88,6 +90,7 @@ class Leader:
         tokens: TokenStore,
         examine: Examine,
         ask_action: AskAction,
+        room: Room,
         deliveries: Deliveries,
         routes: RouteController,
         acme: AskAcme,
@@ -112,6 +115,7 @@ class Leader:
         self.key_rotation = add(KeyRotation(context, encrypter))
         self.locks = add(Locks(context))
         self.databases = add(DatabaseController(context, tokens))
+        add(StandbyVolumeController(context, room))
         self.gc = add(GcController(context, config.server.job_gc_interval_s, Ages.of(config.server)))
         self.csi = add(CSIController(context))
         repositories = Repositories(context, tokens)

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocOutline
 from daemon.model.job import Job, TaskGroup
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.storage.database import Database, Sync, database_key
 from daemon.model.storage.volume import DELETING, DynamicVolume
 from daemon.state.tables import Tables
@@ -93,3 +94,13 @@ class Databases:
         """Whether it is an instance of a database, but not the one to which clients are led."""
         row = self.of_alloc(alloc) if len(self._tables.databases) else None
         return row is not None and self.member_of(row, alloc) != row.store.primary
+
+    def with_role(
+        self, alloc: Allocation, services: tuple[ServiceInstance, ...]
+    ) -> tuple[ServiceInstance, ...]:
+        """The services of any allocation, as the catalog stores them."""
+        is_standby = self.is_standby(alloc) and self.is_instance(alloc)
+        return tuple(
+            each if each.is_standby == is_standby else replace(each, is_standby=is_standby)
+            for each in services
+        )

@@ -61,13 +61,13 @@ class ServiceTable:
         return map(self.of_alloc, self._on_node.get(node_id, ()))
 
     def registered(self, namespace: str, name: str) -> Iterator[ServiceInstance]:
-        """The instances of one service, including those on unreachable nodes. Aliases count only if one job has the
-        name."""
+        """The instances of one service, including those on unreachable nodes, but no standby. Aliases count only if one
+        job has the name."""
         jobs: set[str] = set()
         for each in self._all(namespace, name):
             if each.is_alias and not jobs:
                 jobs = {other.job_id for other in self._all(namespace, name)}
-            if not each.is_alias or len(jobs) == 1:
+            if not each.is_standby and (not each.is_alias or len(jobs) == 1):
                 yield each
 
     def _all(self, namespace: str, name: str) -> Iterator[ServiceInstance]:

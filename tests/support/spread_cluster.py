@@ -43,6 +43,8 @@ class Cluster:
     def __init__(self, kit, folder):
         self.kit, self.folder, self.state = kit, folder, kit.server.context.state
         self.reported = set()
+        #: the numbers of the allocations that do not become healthy.
+        self.unproven = set()
 
     async def call(self, operation, **fields):
         return await self.kit.call(operation, operation.request(**fields))
@@ -105,9 +107,11 @@ class Cluster:
                     await self.as_node(volume.node_id, api.NODE_REPORT_VOLUME, id=volume.id, outcome=outcome)
             await self.kit.end_stopped()
             for alloc in self.kit.live("shop"):
-                if not alloc.is_healthy:
+                if not alloc.is_healthy and alloc.index not in self.unproven:
                     now_ns = self.kit.server.context.clock.now_ns()
-                    ready = replace(alloc, condition=Condition(phase=Phase.READY, since_ns=now_ns))
+                    ready = replace(
+                        alloc, condition=alloc.condition or Condition(phase=Phase.READY, since_ns=now_ns)
+                    )
                     await self.kit.report(
                         self.kit.nodes[alloc.node_id], ready, ClientStatus.RUNNING, healthy=True
                     )

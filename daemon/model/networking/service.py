@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from enum import StrEnum
+from typing import ClassVar
 lazy import hashlib
 
 from daemon.model.base import NS_PER_S, Wire
@@ -112,6 +113,8 @@ class Health(StrEnum):
 class ServiceInstance(Wire, frozen=True, kw_only=True):
     """One allocation's address under a service's name. The node says what it is, the servers add whose it is."""
 
+    newer: ClassVar[dict[str, int]] = {"is_standby": 7}
+
     id: str
     service_name: str
     namespace: str = "default"
@@ -134,13 +137,15 @@ class ServiceInstance(Wire, frozen=True, kw_only=True):
     pass_time_ns: int = 0
     #: it is not usable, but may work: its checks have only timed out, or it was lost with its node.
     is_suspected: bool = False
+    #: set by the servers: it belongs to a standby of a database, so no name or route leads to it.
+    is_standby: bool = False
     create_index: int = 0
     modify_index: int = 0
 
     @property
     def may_work(self) -> bool:
         """Whether the mesh and routes try it if they have no other."""
-        return self.is_usable or self.is_suspected
+        return (self.is_usable or self.is_suspected) and not self.is_standby
 
     @property
     def is_usable(self) -> bool:

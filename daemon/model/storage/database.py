@@ -83,6 +83,10 @@ class Store(Wire, frozen=True, kw_only=True):
         return self.activity(self.leader) is Activity.WRITING
 
     @property
+    def is_cloning(self) -> bool:
+        return any(member.activity is Activity.CLONING for member in self.members.values())
+
+    @property
     def successors(self) -> list[str]:
         """The standbys that could take over now without a loss."""
         recorded = self.sync.standbys if self.sync.leader == self.leader else ()
@@ -105,11 +109,19 @@ class Database(Wire, frozen=True, kw_only=True):
     secret: Sealed | None = None
     store: Store = Store()
     archive: Archive = Archive()
+    #: since when its present primary takes writes.
+    writable_since_ns: int = 0
+    #: when a member last ended a copy of the primary's data.
+    cloned_ns: int = 0
     modify_index: int = 0
 
     @property
     def key(self) -> str:
         return database_key(self.namespace, self.job_id, self.group)
+
+    def cloning_until_ns(self, now_ns: int) -> int:
+        """A copy takes as long as the data is large, so no deadline of a release begins earlier."""
+        return now_ns if self.store.is_cloning else self.cloned_ns
 
 
 def database_key(namespace: str, job_id: str, group: str) -> str:

@@ -220,7 +220,8 @@ def alloc_spec(
             deadline_ns=rules.healthy_deadline_ns,
             needs_checks=rules.health_check == "checks" and group.has_checks,
             must_complete=group.once,
-            may_run_long=not has_healthy_deadline(group),
+            # only the servers know whether an instance of a database is copying its data
+            may_run_long=group.postgres is not None or not has_healthy_deadline(group),
             may_complete=group.may_complete,
             must_serve=group.may_complete and bool(alloc.deployment_id) and _has_clients(group),
         )

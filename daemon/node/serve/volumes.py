@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
+from pathlib import Path
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
@@ -16,7 +17,8 @@ lazy from daemon.fetch.compression import Damaged
 lazy from daemon.fetch.tar_streams import gathered
 lazy from daemon.node.volumes import seeded
 lazy from daemon.node.volumes.archives import export, import_
-lazy from daemon.node.volumes.mirror import answer
+lazy from daemon.node.volumes.mirror import answer, disk_bytes
+lazy from daemon.node.volumes.spare_room import room_bytes
 
 #: how long an import waits for the next part of its archive.
 _SILENCE_S = 600.0
@@ -25,8 +27,9 @@ _SILENCE_S = 600.0
 class VolumeEndpoints:
     """The handlers. They import their modules on first use."""
 
-    def __init__(self, manager: Callable[[], VolumeManager]) -> None:
+    def __init__(self, manager: Callable[[], VolumeManager], volumes_path: Path) -> None:
         self._manager = manager
+        self._volumes_path = volumes_path
 
     @handles(api.READ_FILES)
     async def read(self, request: api.NodeVolumeRequest, call: Call) -> api.FilePage:
@@ -38,6 +41,16 @@ class VolumeEndpoints:
             return await asyncio.to_thread(answer, path, request.query)
         except (OSError, ValueError) as error:
             raise Conflict(f"the source node cannot read the volume: {error}") from error
+
+    @handles(api.MEASURE_VOLUME)
+    async def measure(self, request: api.NodeVolumeRequest, call: Call) -> api.VolumeRoom:
+        """ClientVolume.Measure."""
+        path = await self._manager().path(request.storage_id) if request.storage_id else ""
+        with _explained("the disk cannot be measured"):
+            used_bytes = await asyncio.to_thread(disk_bytes, path) if path else 0
+            return api.VolumeRoom(
+                used_bytes=used_bytes, room_bytes=await asyncio.to_thread(room_bytes, self._volumes_path)
+            )
 
     @handles(api.CHECK_SEED)
     async def check_seed(self, request: api.NodeVolumeRequest, call: Call) -> api.SeedResponse:

@@ -107,6 +107,12 @@ def answer(path: str, query: FileQuery) -> FilePage:
         return replace(page, entries=tuple(entries))
 
 
+def disk_bytes(path: str) -> int:
+    """How much of its disk a volume takes. Raises: OSError."""
+    with Folder.at(path) as root:
+        return _survey(root).disk_bytes
+
+
 def _survey(root: Folder) -> FilePage:
     """Flush the volume, and add up the sizes of its files."""
     settled_ns = time.time_ns() - TICK_NS

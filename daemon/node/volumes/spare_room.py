@@ -3,6 +3,7 @@
 import os
 from collections import Counter
 from collections.abc import Mapping
+from pathlib import Path
 
 from daemon.model.errors import Conflict
 from plugins.sizes import size
@@ -13,6 +14,12 @@ _SPARE_BYTES_MAX = 20 << 30
 
 def spare_bytes(disk: os.statvfs_result) -> int:
     return min(disk.f_blocks * disk.f_frsize // 10, _SPARE_BYTES_MAX)
+
+
+def room_bytes(path: Path) -> int:
+    """How much a copy may take below a directory, which need not exist yet. Blocking. Raises: OSError."""
+    disk = os.statvfs(next(each for each in (path, *path.parents) if each.exists()))
+    return max(0, disk.f_bavail * disk.f_frsize - spare_bytes(disk))
 
 
 def require_spare_room(needs: Mapping[str, tuple[int, int]]) -> None:

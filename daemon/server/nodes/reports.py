@@ -106,5 +106,8 @@ def is_unchanged(
 
 
 def _same(stored: tuple[ServiceInstance, ...], told: tuple[ServiceInstance, ...]) -> bool:
-    plain = {each.id: replace(each, pass_time_ns=0, create_index=0, modify_index=0) for each in stored}
+    plain = {
+        each.id: replace(each, pass_time_ns=0, is_standby=False, create_index=0, modify_index=0)
+        for each in stored
+    }
     return plain == {each.id: each for each in told}

@@ -20,6 +20,7 @@ from daemon.state.apply.kept_work import keep_if_superseded
 from daemon.state.apply.stops import group_of
 from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, EvalsUpsert
 from daemon.state.commands.allocs import AllocsProbed, ServiceDelete
+from daemon.state.databases import Databases
 
 
 @applies(AllocClientUpdate)
@@ -54,7 +55,8 @@ def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
         if after.client_status is ClientStatus.COMPLETE and not before.client_terminal:
             keep_if_superseded(draft, after)
         if update.services is not None and not after.client_terminal and not _was_withdrawn(draft, after):
-            draft.put_services(after.id, _with_pass_times(draft, after.id, update.services))
+            services = Databases(draft.tables).with_role(after, update.services)
+            draft.put_services(after.id, _with_pass_times(draft, after.id, services))
     if taken:
         draft.put_evals(command.evaluations)
 

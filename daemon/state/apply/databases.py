@@ -7,7 +7,7 @@ from daemon.model.storage.database import Acquire, Database, Leave, changed
 from daemon.model.storage.volume import DynamicVolume
 from daemon.model.storage.wal_archive import Archive
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.apply.standbys import retire, retire_all
+from daemon.state.apply.standbys import mark_services, retire, retire_all
 from daemon.state.apply.volume_operations import fail, move_bindings
 from daemon.state.commands import (
     DatabaseArchive,
@@ -59,7 +59,13 @@ def apply_change(draft: Draft, command: DatabaseChange) -> None:
     is_forced = store.primary != row.store.primary and not row.store.is_safe(store.primary)
     if is_founding or is_forced:
         row = replace(row, archive=Archive(line=f"{draft.time_ns:x}"))
+    if store.is_writable and not row.store.is_writable:
+        row = replace(row, writable_since_ns=draft.time_ns)
+    if row.store.is_cloning and not store.is_cloning:
+        row = replace(row, cloned_ns=draft.time_ns)
     _put(draft, replace(row, store=store))
+    if store.primary != row.store.primary:
+        mark_services(draft, row)
     draft.put_evals(command.evaluations)
 
 

@@ -1,4 +1,4 @@
-"""Apply: gives up the standbys of a replicated database, whose data is always kept. Pure."""
+"""Apply: keeps clients from the standbys of a replicated database, and gives those up, but never their data. Pure."""
 
 from msgspec.structs import replace
 
@@ -11,8 +11,15 @@ from daemon.state.databases import Databases, member_name
 from daemon.state.volumes import Volumes
 
 
+def mark_services(draft: Draft, row: Database) -> None:
+    """After a change of the primary."""
+    databases = Databases(draft.tables)
+    for alloc in databases.instances(row):
+        draft.put_services(alloc.id, databases.with_role(alloc, draft.tables.services.of_alloc(alloc.id)))
+
+
 def retire(draft: Draft, row: Database, volume: DynamicVolume) -> None:
-    """Its data stays, because the primary may be lost before another standby has its own."""
+    """The data stays, because the primary may be lost before another standby has its own."""
     for user in Volumes(draft.tables).users([volume], leaving=False):
         stop_user(draft, user)
     primary = Databases(draft.tables).volumes(row).get(row.store.primary)

@@ -155,6 +155,7 @@ ClientTasks.Preflight               -
 ClientVolume.CheckSeed              -
 ClientVolume.Export                 -
 ClientVolume.Import                 -
+ClientVolume.Measure                -
 ClientVolume.Read                   -
 Connect.Rotate                      keyring:rotate               operator
 Connect.Status                      read-job                     operator reader

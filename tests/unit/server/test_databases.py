@@ -9,6 +9,7 @@ from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus, NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.monitoring.condition import Trial
+from daemon.model.networking.service import ServiceInstance
 from daemon.model.storage.database import (
     LEASE_S,
     Acquire,
@@ -32,6 +33,10 @@ from tests.support.spread_cluster import spread_cluster
 def db(settings="postgres: {standby: 1}", image="postgres:17"):
     volumes = '["data:/var/lib/postgresql/data"]'
     return f"db: {{image: '{image}', restart: always, volumes: {volumes}, x-encamp: {{{settings}}}}}"
+
+
+def client(image):
+    return f"web: {{image: {image}, restart: always, depends_on: [db]}}"
 
 
 class Site:
@@ -91,6 +96,18 @@ class Site:
     async def lose(self, node):
         command = NodeStatusUpdate(time_ns=1, node_ids=(self.alloc(node).node_id,), status=NodeStatus.DOWN)
         await self.cluster.kit.server.context.propose(command)
+
+    async def report(self, alloc, trial):
+        kit = self.cluster.kit
+        condition = replace(alloc.condition, trial=replace(trial, deployment_id=alloc.deployment_id))
+        await kit.report(
+            kit.nodes[alloc.node_id], replace(alloc, condition=condition), ClientStatus.RUNNING, healthy=True
+        )
+        await asyncio.sleep(5)
+
+    def deployments(self):
+        rows = sorted(self.state.deployments_by_job("default", "shop"), key=lambda each: each.create_index)
+        return [each.status for each in rows]
 
     async def status(self):
         [database] = (await self.cluster.call(api.DATABASE_STATUS, job_id="shop")).databases
@@ -249,14 +266,8 @@ async def test_a_change_of_role_during_a_probation_does_not_undo_the_release(sit
     await site.cluster.deploy(db(""))
     await site.cluster.deploy(db())
     primary, _ = await site.found()
-    alloc, kit = site.alloc(primary), site.cluster.kit
-    condition = replace(alloc.condition, trial=replace(trial, deployment_id=alloc.deployment_id))
-    await kit.report(
-        kit.nodes[alloc.node_id], replace(alloc, condition=condition), ClientStatus.RUNNING, healthy=True
-    )
-    await asyncio.sleep(5)
-    statuses = {each.id: each.status for each in site.state.deployments_by_job("default", "shop")}
-    assert statuses[alloc.deployment_id] == status
+    await site.report(site.alloc(primary), trial)
+    assert site.deployments()[1] == status
 
 
 async def test_a_drain_asks_for_a_switchover_and_then_moves_the_standby(site, pair):
@@ -318,9 +329,6 @@ async def test_a_repeated_switchover_asks_only_once(site, pair):
 
 
 async def test_a_release_of_its_client_does_not_wait_for_a_standby_that_is_away(site):
-    def client(image):
-        return f"web: {{image: {image}, restart: always, depends_on: [db]}}"
-
     await site.cluster.deploy(db(), client("one"))
     primary, standby = await site.found()
     del site.doing[standby]
@@ -328,3 +336,83 @@ async def test_a_release_of_its_client_does_not_wait_for_a_standby_that_is_away(
     await site.record(primary)
     await site.cluster.deploy(db(), client("two"))
     assert [each.job_version for each in site.cluster.kit.live("shop") if each.task_group == "web"] == [1]
+    assert site.deployments() == ["successful", "successful"]
+
+
+@pytest.mark.parametrize("has_check", [False, True])
+@pytest.mark.parametrize("then", [Activity.STREAMING, Activity.STOPPED])
+async def test_a_release_waits_for_a_copy_of_any_length_but_for_nothing_else(site, has_check, then):
+    await site.cluster.deploy(db(""))
+    await site.cluster.deploy(db())
+    [primary] = site.cluster.nodes("db")
+    for change in (Initialize(system_id="7", major="17"), Acquire()):
+        await site.ask(primary, change)
+    site.doing[primary] = Activity.WRITING
+    site.cluster.unproven = {1} if has_check else set()
+    await site.cluster.settle(3)
+    [standby] = set(site.cluster.nodes("db")) - {primary}
+    site.doing[standby] = Activity.CLONING
+    await asyncio.sleep(620)
+    site.doing[standby] = Activity.STOPPED
+    await asyncio.sleep(60)
+    assert site.deployments() == ["successful", "running"]
+    if then is Activity.STREAMING:
+        site.doing[standby] = then
+        site.cluster.unproven = set()
+        await site.record(primary, standby)
+        await site.cluster.settle()
+        assert site.deployments() == ["successful", "successful"]
+    else:
+        await asyncio.sleep(600)
+        assert site.deployments()[1] == "failed"
+
+
+async def test_a_registered_service_leads_only_to_the_primary(site, pair):
+    async def found():
+        answer = await site.cluster.call(api.SERVICE_GET, name="orders")
+        return [site.state.node(each.node_id).name for each in answer.instances]
+
+    for alloc in map(site.alloc, pair):
+        service = ServiceInstance(id=alloc.id, service_name="orders", address="10.0.0.1", port=5432)
+        await site.cluster.as_node(
+            alloc.node_id,
+            api.NODE_UPDATE_ALLOC,
+            updates=(alloc,),
+            services={alloc.id: (service,)},
+        )
+    assert await found() == [pair[0]]
+    await site.fail_over(*pair)
+    assert await found() == [pair[1]]
+
+
+@pytest.mark.parametrize("fails_over", [False, True])
+async def test_a_client_is_not_blamed_for_crashes_in_a_failover(site, fails_over):
+    await site.cluster.deploy(db(), client("one"))
+    pair = await site.found()
+    await site.cluster.deploy(db(), client("two"))
+    if fails_over:
+        await site.fail_over(*pair)
+    [alloc] = (each for each in site.cluster.kit.live("shop") if each.task_group == "web")
+    await site.report(alloc, Trial(crashes=3))
+    assert site.deployments()[1] == ("successful" if fails_over else "failed")
+
+
+async def test_a_standby_goes_only_where_its_data_has_room(site, monkeypatch):
+    await site.cluster.deploy(db(""))
+    [home] = site.cluster.nodes("db")
+    room = dict.fromkeys({"n1", "n2", "n3"} - {home}, 1 << 30)
+
+    async def measure(operation, request, node, call):
+        return api.VolumeRoom(
+            used_bytes=5 << 30 if request.storage_id else 0, room_bytes=room.get(node.name, 0)
+        )
+
+    monkeypatch.setattr(site.cluster.kit.server.to_node, "ask", measure)
+    for attempt in (site.cluster.plan, site.cluster.deploy):
+        with pytest.raises(InvalidInput, match=r"lacks room for 5.* free some space \(2 of 3"):
+            await attempt(db())
+    assert site.state.job("default", "shop").version == 0
+    chosen = max(room, key=lambda name: next(node.id for node in site.state.nodes() if node.name == name))
+    room[chosen] = 6 << 30
+    await site.cluster.deploy(db())
+    assert await site.found() == (home, chosen)

@@ -5,11 +5,12 @@ from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
+from daemon.health.excuses import unprotected_databases
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import KILL_TIMEOUT_MAX_S, Job, Task, TaskGroup
 from daemon.model.storage.volume import DynamicVolume
-from daemon.server.controllers.databases.rules import original_volume, standby_volume
+from daemon.server.controllers.databases.rules import new_standbys, original_volume, standby_volume
 from daemon.server.submission import Submission
 from daemon.state.state import State
 
@@ -33,6 +34,12 @@ def complete_groups(submission: Submission) -> Job:
         return replace(group, count=count, tasks=tuple(map(patient, group.tasks)))
 
     return replace(submission.job, task_groups=tuple(map(completed, submission.job.task_groups)))
+
+
+def excuse_missing_standbys(submission: Submission) -> Job:
+    """So that the release of a client does not wait for them."""
+    excused = unprotected_databases(submission.state, submission.job)
+    return replace(submission.job, excused_groups=tuple(sorted(excused)))
 
 
 def require_own_count(submission: Submission) -> None:
@@ -64,19 +71,15 @@ def check_images(submission: Submission) -> Iterator[str]:
 
 def check_machines(submission: Submission) -> Iterator[str]:
     """Only for what is new, so that a release is possible while a machine is away."""
-    job, current, state = submission.job, submission.current, submission.state
-    for group in job.task_groups:
-        before = current.group(group.name) if current is not None else None
-        had = before.postgres.standby if before is not None and before.postgres is not None else 0
-        if group.postgres is None or group.postgres.standby <= had or len(group.volumes) != 1:
-            continue
+    job, state = submission.job, submission.state
+    for group, count in new_standbys(state, job):
         if (servers := len(state.servers())) < _SERVERS_MIN:
             yield (
                 f'the standby of "{group.name}" needs {_SERVERS_MIN} servers, and the cluster has {servers}; '
                 "`encamp cluster token -role server` adds one"
             )
         elif any(volume.name == group.database_volume for volume in state.volumes.of_job(job)):
-            yield from _check_volumes(state, job, group, group.postgres.standby - had)
+            yield from _check_volumes(state, job, group, count)
 
 
 def _check_volumes(state: State, job: Job, group: TaskGroup, more: int) -> Iterator[str]:

@@ -23,7 +23,6 @@ from daemon.state.commands import (
     DatabaseHandover,
     DatabaseRemove,
     StandbyRetire,
-    VolumesPut,
 )
 from daemon.state.databases import member_name
 
@@ -38,7 +37,7 @@ def _has_database(job: Job | None) -> bool:
 
 
 class DatabaseController(Controller):
-    """Ends leases, and keeps records and volumes as the jobs want them. Idle unless a job has a database."""
+    """Ends leases, keeps records as the jobs want them, and retires standbys. Idle unless a job has a database."""
 
     work = "databases"
     log = log
@@ -115,7 +114,6 @@ class DatabaseController(Controller):
             self.leases.pop(key, None)
 
     async def _keep_standbys(self, row: Database, job: Job, group: TaskGroup) -> None:
-        assert group.postgres is not None
         context, leases = self._context, self.leases[row.key]
         state, now_ns = context.state, context.clock.now_ns()
         volumes = state.databases.volumes(row)
@@ -133,9 +131,3 @@ class DatabaseController(Controller):
             await context.propose(
                 StandbyRetire(time_ns=now_ns, key=row.key, member=member, evaluations=evaluations)
             )
-        elif len(volumes) < group.postgres.instances and not job.stop:
-            # the database's status and its alert say that no node can take one
-            with suppress(Conflict):
-                original = rules.original_volume(state, job, group)
-                volume = replace(rules.standby_volume(state, job, group, original), id=context.ids.new())
-                await context.propose(VolumesPut(time_ns=now_ns, volumes=(volume,)))

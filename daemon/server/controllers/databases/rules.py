@@ -4,7 +4,7 @@ Theory: Patroni decides who leads. These rules only see to it that there are mem
 unless a primary is writing: without one, any standby may be the best copy that is left.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -32,10 +32,25 @@ def original_volume(state: State, job: Job, group: TaskGroup) -> DynamicVolume:
     return volumes[0]
 
 
+def new_standbys(state: State, job: Job) -> Iterator[tuple[TaskGroup, int]]:
+    """The groups that have more standbys in this job than in its stored version, and how many more."""
+    current = state.job(*job.key)
+    for group in job.task_groups:
+        before = current.group(group.name) if current is not None else None
+        had = before.postgres.standby if before is not None and before.postgres is not None else 0
+        if group.postgres is not None and group.postgres.standby > had and len(group.volumes) == 1:
+            yield group, group.postgres.standby - had
+
+
 def standby_volume(
-    state: State, job: Job, group: TaskGroup, original: DynamicVolume, planned: Sequence[DynamicVolume] = ()
+    state: State,
+    job: Job,
+    group: TaskGroup,
+    original: DynamicVolume,
+    planned: Sequence[DynamicVolume] = (),
+    unfit: Mapping[str, str] = frozendict(),
 ) -> DynamicVolume:
-    """An empty volume on another node that suits the group. It has no id yet. Raises: Conflict."""
+    """An empty volume on another node that suits the group. It has no id yet. See `placed`. Raises: Conflict."""
     wanted = DynamicVolume(
         id="",
         name=original.name,
@@ -51,8 +66,9 @@ def standby_volume(
         mounted_at=original.mounted_at,
         is_standby=True,
     )
+    volume = placed(state, wanted, is_private=True, planned=planned, unfit=unfit)
     # a volume outlives the constraints of this version
-    return replace(placed(state, wanted, is_private=True, planned=planned), constraints=original.constraints)
+    return replace(volume, constraints=original.constraints)
 
 
 def to_retire(state: State, row: Database, job: Job, group: TaskGroup, idle_s: Callable[[str], float]) -> str:

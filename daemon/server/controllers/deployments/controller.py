@@ -24,6 +24,7 @@ from daemon.model.releases.deployment import Deployment
 from daemon.model.scheduling.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
+from daemon.server.controllers.deployments.clones import with_deadlines_after_clones
 from daemon.server.controllers.deployments.lost_nodes import with_deadlines_after_outages
 from daemon.server.controllers.deployments.migrations import (
     with_migrations_deadlines,
@@ -215,6 +216,8 @@ class DeploymentController(Controller):
         job = state.job_version(row.namespace, row.job_id, row.job_version) if is_due(row, now_ns) else None
         if job is not None and job.has_migrations:
             row = with_migrations_deadlines(state, row, job, now_ns)
+        if job is not None:
+            row = with_deadlines_after_clones(state, row, job, now_ns)
         if job is not None and row.has_probation:
             row = with_deadlines_after_stops(state, row, job, now_ns)
             row = with_deadlines_after_outages(state, row)

@@ -118,7 +118,7 @@ class Release:
                 return f"{where} has crashed {crashes[alloc.name]} times{ending}"
             if condition.trial.crashes and _stays_down(alloc, group):
                 return f"{where} has crashed{ending}, and is not started again"
-            # Patroni restarts PostgreSQL when roles change, so only the `healthy_deadline` judges its checks
+            # Patroni restarts PostgreSQL when roles change, so only the deadlines judge its checks
             is_meant_to_run = condition.stop is None and not alloc.terminal and group.postgres is None
             if condition.trial.failed_check and is_meant_to_run:
                 return f"{where} is unhealthy: {condition.trial.failed_check}"
@@ -244,7 +244,10 @@ class Release:
         return all(self._is_ready(needed, began_ns) for needed in self._unchanged_dependencies(group))
 
     def _is_ready(self, group: TaskGroup, since_ns: int) -> bool:
-        """Whether one of its instances has been ready from that time until now."""
+        """Whether one of its instances has been ready from that time until now, and a database has kept its primary."""
+        row = self._state.databases.get(self.job, group) if group.postgres is not None else None
+        if row is not None and not (row.store.is_writable and row.writable_since_ns <= since_ns):
+            return False
         return any(self._is_instance_ready(alloc, group, since_ns) for alloc in self._of(group))
 
     def _is_instance_ready(self, alloc: AllocOutline, group: TaskGroup, since_ns: int) -> bool:

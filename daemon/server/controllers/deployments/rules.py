@@ -299,7 +299,7 @@ def lasting_regression(row: Deployment, found: Iterable[Regression], waited_s: f
         limit_s = each.healthy_deadline_ns / NS_PER_S
         # the time for which it must run after a crash may be longer than its deadline
         settle_s = CRASH_SETTLE_NS / NS_PER_S if each.is_settling else 0
-        if waited_s >= limit_s + settle_s:
+        if min(waited_s, each.since_clone_s) >= limit_s + settle_s:
             words = (
                 f"group {each.group!r}: allocation {each.alloc_id[:8]} is unavailable, and has not recovered "
                 f"within its healthy_deadline of {limit_s:g} s"

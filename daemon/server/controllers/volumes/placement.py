@@ -1,7 +1,7 @@
 """Decides about dynamic host volumes: which node gets a new one, and what may change in an old one. Pure."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import PurePosixPath
 
 from msgspec.structs import replace
@@ -55,10 +55,12 @@ def placed(
     may_choose: bool = True,
     is_private: bool = False,
     planned: Sequence[DynamicVolume] = (),
+    unfit: Mapping[str, str] = frozendict(),
 ) -> DynamicVolume:
     """The record of a new volume, on the suitable node with the fewest volumes. Raises: Conflict.
 
     `is_private`: it is for groups in the private network. `planned`: volumes that count as if they existed.
+    `unfit`: by the id of a node, why it cannot take the volume although its record suits.
     """
     others = VolumesByNode(state)
     nodes = [node for node in state.nodes() if wanted.node_id in ("", node.id)]
@@ -66,6 +68,7 @@ def placed(
     if is_private and not wanted.node_id:
         reasons = {node.id: reasons[node.id] or _why_not_private(node, wanted) for node in nodes}
     reasons |= {each.node_id: "it gets another of that name" for each in planned if each.name == wanted.name}
+    reasons |= unfit
     good = [node for node in nodes if not reasons[node.id]]
     if not good:
         counts = Counter(reasons.values()).most_common(5)

@@ -147,6 +147,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Change(env_steps.keep_present_values, (Purpose.REVERT,)),
     Change(value_ids.record_equals, (Purpose.REVERT,)),
     Change(job_steps.repeat_version, (Purpose.REVERT,)),
+    Change(databases.excuse_missing_standbys, (Purpose.REGISTER, Purpose.REVERT), only=Feature.DATABASE),
     Warn(consul_advice.warn_of_missing_consul),
     Warn(address_advice.warn_of_closed_networks, only=Feature.SERVICES),
     Warn(network_steps.warn_of_reopened_ports, (Purpose.REVERT,)),

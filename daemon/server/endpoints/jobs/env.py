@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.rights import variable_name
-from daemon.health.excuses import failing_bystanders, needed_by_change
+from daemon.health.excuses import failing_bystanders, needed_by_change, unprotected_databases
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import EnvOverride, Job
@@ -168,7 +168,8 @@ class EnvEndpoints(Endpoints):
         )
         failing = failing_bystanders(context.state, job, changed, changed.submit_time_ns)
         needed = sorted(failing & needed_by_change(job, changed))
-        changed = replace(changed, excused_groups=tuple(sorted(failing.difference(needed))))
+        excused = failing.difference(needed) | unprotected_databases(context.state, changed)
+        changed = replace(changed, excused_groups=tuple(sorted(excused)))
         warnings = (*_superseding(context.state, job), *_warnings(changed, request))
         if needed:
             warnings += (

@@ -46,7 +46,7 @@ LEAST = {
         ClientLogArchive.List ClientLogArchive.Read ClientTasks.Preflight Node.LogOwners ClientIngress.Logs
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.CheckSeed ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
-        Node.MeetForFreeze Node.ReportUnlistedVolume
+        Node.MeetForFreeze Node.ReportUnlistedVolume ClientVolume.Measure
         Agent.SuspendTasks ClientNetwork.Check ClientNetwork.Status Node.ReportNetwork Node.WatchNetwork
         Node.PublicAddresses Node.AwaitRelease Node.AskStore Node.BriefInstance Node.ReportArchive
         Node.RegistryCredentials Node.ReadEncryptedEnv Node.WriteResult
