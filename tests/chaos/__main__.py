@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from tests import ROOT
-from tests.chaos import django_images, installation, self_hosting, shipping
+from tests.chaos import django_images, installation, s3_uploads, self_hosting, shipping
 from tests.chaos.engine import MachineEngine
 from tests.chaos.machine import FIREWALLS
 from tests.chaos.programs import Failure, run
@@ -79,6 +79,9 @@ def _fetch_for_recipes(rounds: list[str], cache: Path) -> None:
     with_python = "all first-deploy ship ship-and-lose week spread self-hosting busy-app busy-releases"
     if not rounds or {*with_python.split()} & {*rounds}:
         django_images.download_wheels(cache)
+    if {"all", "s3-uploads"} & {*rounds}:
+        django_images.download_wheels(cache, s3_uploads.REQUIREMENT)
+        s3.install(cache / "chaos")
     if {"all", "self-hosting"} & {*rounds}:
         self_hosting.install_compose(cache)
     if {"all", "ship", "upgrade"} & {*rounds}:

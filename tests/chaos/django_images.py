@@ -27,12 +27,12 @@ def wheels_in(cache: Path) -> Path:
     return cache / "chaos" / f"wheels-{_version()}"
 
 
-def download_wheels(cache: Path) -> None:
+def download_wheels(cache: Path, *more: str) -> None:
     """Before the sandbox, which has no network. Raises: Failure."""
     # pip evaluates markers for the Python that runs it
     pip = (sys.executable, "-m", "pip", "--python", _PYTHON)
     options = ("--quiet", "--only-binary=:all:", f"--dest={wheels_in(cache)}")
-    run(*pip, "download", *options, "pip", "-r", _REQUIREMENTS, timeout_s=600)
+    run(*pip, "download", *options, "pip", *more, "-r", _REQUIREMENTS, timeout_s=600)
 
 
 def python_tar(cache: Path) -> bytes:

@@ -18,6 +18,7 @@ from tests.chaos import (
     operations,
     patching,
     recipes,
+    s3_uploads,
     self_hosting,
     shipping,
     spreading,
@@ -89,7 +90,7 @@ RECIPES = {
     **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
     **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
     **_actions(_EVERYTHING, spreading.spread, home.behind_nat, self_hosting.self_hosting, batch.batch),
-    **_actions(_EVERYTHING, busy_app.busy_app, database_recipe.standby_recipe),
+    **_actions(_EVERYTHING, busy_app.busy_app, database_recipe.standby_recipe, s3_uploads.s3_uploads),
     # last, because a spare machine would lack the new installation
     **_actions(_EVERYTHING, upgrading.upgrade),
 }

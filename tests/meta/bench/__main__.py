@@ -12,6 +12,7 @@ WORKLOADS = (
     "deploy",
     "access",
     "network",
+    "database",
     "beside",
     "batch",
     "groups",

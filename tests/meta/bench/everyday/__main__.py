@@ -18,6 +18,7 @@ from tests.chaos.machine import Machine
 from tests.chaos.programs import at_once, run
 from tests.chaos.sandbox import WORK, sandboxed
 from tests.meta.bench.everyday.access import ACCESS
+from tests.meta.bench.everyday.database import database
 from tests.meta.bench.everyday.private_network import PRIVATE_NETWORK
 from tests.meta.bench.everyday.products import FILES, PEERS, PRODUCTS, SHARE, Encamp
 from tests.meta.bench.everyday.shipping import SHIPPING
@@ -29,8 +30,9 @@ _PACKAGES = (
     "systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs dnsmasq-base"
     " curl openssl pebble docker-registry openssh-client openssh-server"
     " wireguard-tools wireguard-go iperf3 wrk nginx caddy"
+    " postgresql restic patroni python3-etcd etcd-server etcd-client"
 )
-_ALL = WORKLOADS | SHIPPING | ACCESS | PRIVATE_NETWORK
+_ALL = WORKLOADS | SHIPPING | ACCESS | PRIVATE_NETWORK | {"database": database}
 
 
 def main():

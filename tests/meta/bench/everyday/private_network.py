@@ -76,7 +76,7 @@ def _in(pid):
     return "nsenter", "--net", f"--target={pid}"
 
 
-def _connect_by_hand(first, second):
+def connect_by_hand(first, second):
     for number in (1, 2):
         (SHARE / f"{number}.key").write_text(run("wg", "genkey"))
     for machine, peer, numbers in ((first, second, "own=1 peer=2"), (second, first, "own=2 peer=1")):
@@ -98,7 +98,7 @@ def _round_trip_us(client, _server, address):
     return 1000 * float(run(*_in(client), sys.executable, SHARE / "port_client.py", "query", address, "0"))
 
 
-def _in_turn(row, measures):
+def in_turn(row, measures):
     """Yield the median of each. The one that begins a turn alternates."""
     samples = {name: [] for name in measures}
     for turn in range(_TURNS):
@@ -110,7 +110,7 @@ def _in_turn(row, measures):
 
 def _tunnels(product):
     _, first, second = product.machines
-    _connect_by_hand(first, second)
+    connect_by_hand(first, second)
     ours = _container(first, first.name), _container(second, second.name)
     theirs = _container(first, "by-hand"), _container(second, "by-hand")
     paths = {
@@ -120,7 +120,7 @@ def _tunnels(product):
     for path in paths.values():
         retry(partial(_round_trip_us, *path), 30)
     for row, measure in ((_THROUGHPUT, _megabits), (_ROUND_TRIP, _round_trip_us)):
-        yield from _in_turn(row, {name: partial(measure, *path) for name, path in paths.items()})
+        yield from in_turn(row, {name: partial(measure, *path) for name, path in paths.items()})
 
 
 def _now_s():
@@ -186,7 +186,7 @@ def _routes(product):
         fill_in("routed.nomad.hcl", mode=mode)
         product.command("job run routed.nomad.hcl")
         retry(partial(ingress.run, "curl", "-q", "-fsSk", f"https://localhost/{mode}"), 60)
-    yield from _in_turn(
+    yield from in_turn(
         _ROUTE, {name: partial(_requests_a_second, ingress, mode) for name, mode in modes.items()}
     )
 

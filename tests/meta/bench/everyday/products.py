@@ -90,7 +90,7 @@ class _WithJobFiles(_Product):
 
 class Encamp(_WithJobFiles):
     program = Path(sys.executable).with_name("encamp")
-    workloads = (*_Product.workloads, "compose", "change", "upload", "reach", "private_network")
+    workloads = (*_Product.workloads, "compose", "change", "upload", "reach", "private_network", "database")
     project_commands = (("encamp", "deploy compose.yaml"),)
 
     def __init__(self, machines, spare_machine):

@@ -1,0 +1,3 @@
+name       = "share"
+repository = "/mnt/share/backups"
+local      = true
