@@ -10,7 +10,7 @@ from tests.support.syntax import full_name, imported_names
 #: the longest pause between two looks at a condition.
 POLL_S = 0.1
 #: where `asyncio.sleep` takes no real time, except in tests with the marker `real_time`.
-VIRTUAL = ("tests/sim/", "tests/unit/server/", "tests/unit/tui/")
+VIRTUAL = ("tests/sim/", "tests/unit/server/", "tests/unit/tui/", "tests/support/database_site.py")
 #: benchmarks measure during a given time.
 BENCHMARKS = "tests/meta/bench/"
 #: a line that sleeps all the same says why no condition would do.
