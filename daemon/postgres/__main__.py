@@ -10,7 +10,7 @@ from daemon.model.errors import InvalidInput
 from daemon.model.storage.database import Activity, Briefing, Initialize, Store
 from daemon.postgres import cloning, copies, first_process, founding, guard, roles, volume
 from daemon.postgres.configuration import write_configuration
-from daemon.postgres.first_process import StopSignal, say
+from daemon.postgres.first_process import StopSignal, log_line
 from daemon.postgres.image import Image, inspect_image
 from daemon.postgres.node import SECRETS
 from daemon.postgres.presence import Presence, Stopped
@@ -28,7 +28,7 @@ def main(command: Sequence[str]) -> int:
         _check(image, Path(briefing.volume_path).resolve())
         _serve(image, briefing, presence, stop)
     except InvalidInput as error:
-        say(str(error))
+        log_line(str(error))
         presence.leave()
         return 1
     except Stopped:
@@ -72,7 +72,7 @@ def _serve(image: Image, briefing: Briefing, presence: Presence, stop: StopSigna
         write_configuration(briefing, image, settings)
         guard.run_patroni(image.data, stop)
     if not stop.has_come:
-        say("this data cannot follow the primary's, and is kept; waiting for an empty volume")
+        log_line("this data cannot follow the primary's, and is kept; waiting for an empty volume")
         _let_stand_alone(image)
         presence.activity = Activity.DIVERGED
         presence.wait(lambda: stop.has_come)

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from daemon.model.errors import InvalidInput
 from daemon.model.storage.database import Activity, Briefing
 from daemon.postgres import roles, volume
-from daemon.postgres.first_process import has_ended, say
+from daemon.postgres.first_process import has_ended, log_line
 from daemon.postgres.image import Image
 from daemon.postgres.presence import Presence
 
@@ -48,10 +48,10 @@ def clone(image: Image, briefing: Briefing, presence: Presence) -> None:
 
 
 def _copy(image: Image, briefing: Briefing, presence: Presence) -> bool:
-    say("the volume is empty; waiting for a primary to copy from")
+    log_line("the volume is empty; waiting for a primary to copy from")
     store = presence.wait_for_store(lambda store: store.is_writable)
     source = urlsplit(json.loads(store.members[store.leader].details)["conn_url"])
-    say(f"copying the data of {store.leader}")
+    log_line(f"copying the data of {store.leader}")
     draft = image.data / volume.CLONE
     draft.mkdir(mode=0o700)
     volume.sync_folder(image.data)

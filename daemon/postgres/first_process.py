@@ -55,7 +55,7 @@ def forget_client_variables() -> None:
             del os.environ[name]
 
 
-def say(text: str) -> None:
+def log_line(text: str) -> None:
     print(f"encamp: {text}", file=sys.stderr, flush=True)
 
 
@@ -63,6 +63,6 @@ def end_container(reason: str) -> NoReturn:
     """Exit at once, also if nobody reads the log. The kernel then kills every process of the container."""
     try:
         os.set_blocking(sys.stderr.fileno(), False)
-        say(reason)
+        log_line(reason)
     finally:
         os._exit(1)

@@ -42,7 +42,7 @@ def now() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-def tell(pipe: int, news: News, at: float) -> None:
+def report(pipe: int, news: News, at: float) -> None:
     os.write(pipe, _MESSAGE.pack(news, at))
 
 

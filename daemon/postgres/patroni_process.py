@@ -41,8 +41,8 @@ _CHECKPOINT_S = 15.0
 _log = logging.getLogger(__name__)
 
 
-def _tell(news: News, at: float) -> None:
-    guard.tell(int(sys.argv[1]), news, at)
+def _report(news: News, at: float) -> None:
+    guard.report(int(sys.argv[1]), news, at)
 
 
 class _Ha(patroni.ha.Ha):
@@ -56,18 +56,18 @@ class _Ha(patroni.ha.Ha):
         sent_at = guard.now()
         is_accepted = super().check_failsafe_topology()
         if is_accepted:
-            _tell(News.PROOF, sent_at)
+            _report(News.PROOF, sent_at)
         return is_accepted
 
     def follow(self, demote_reason: str, follow_reason: str, refresh: bool = True) -> str:
         outcome = super().follow(demote_reason, follow_reason, refresh)
         if not self._async_executor.busy and self._lost_log.is_certain(self.cluster.leader):
             _log.error("the primary no longer has the log that this standby needs")
-            _tell(News.DIVERGED, guard.now())
+            _report(News.DIVERGED, guard.now())
         return outcome
 
     def _do_reinitialize(self, *_: Any, **__: Any) -> None:
-        _tell(News.DIVERGED, guard.now())
+        _report(News.DIVERGED, guard.now())
 
     def bootstrap(self) -> str:
         """The data has vanished under the running member. The next launcher clones it."""
@@ -113,7 +113,7 @@ def _replace(owner: object, name: str, value: object) -> None:
 
 
 def _adapt() -> None:
-    _replace(patroni.dcs, "get_dcs", lambda config: EncampStore(config, _tell))
+    _replace(patroni.dcs, "get_dcs", lambda config: EncampStore(config, _report))
     _replace(patroni.ha, "Ha", _Ha)
     # these would put copies of the configuration into the data
     _replace(Config, "save_cache", lambda *_: None)

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from daemon.model.storage.database import Activity, Ask, Change, Describe, Leave, Member, Store
 from daemon.postgres import node
-from daemon.postgres.first_process import TICK_S, StopSignal, say
+from daemon.postgres.first_process import TICK_S, StopSignal, log_line
 
 _ASK_EVERY_S = 0.5
 
@@ -15,7 +15,7 @@ class Stopped(Exception):
 
 
 class Presence:
-    """Its waits end with the container: how long that may take is for the servers to say, who see the activity."""
+    """Waits that end with the container: how long that may take is for the servers to say, who see the activity."""
 
     def __init__(self, stop: StopSignal) -> None:
         self.activity = Activity.STOPPED
@@ -53,6 +53,6 @@ class Presence:
         reply = node.ask(Ask(change=change or Describe(member=Member(activity=self.activity))))
         self._next_ask = time.monotonic() + _ASK_EVERY_S
         if reply.error and reply.error != self._error:
-            say(f"no answer from the servers: {reply.error}")
+            log_line(f"no answer from the servers: {reply.error}")
         self._error = reply.error
         return None if reply.error else reply.store

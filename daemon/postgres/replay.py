@@ -13,7 +13,7 @@ from pathlib import Path
 
 from daemon.model.errors import InvalidInput
 from daemon.model.storage.wal_archive import REPLAY, SPOOL, TARGET, segment_of
-from daemon.postgres.first_process import has_ended, say
+from daemon.postgres.first_process import has_ended, log_line
 from daemon.postgres.founding import ready_server
 from daemon.postgres.image import Image, as_arguments
 from daemon.postgres.presence import Presence
@@ -45,7 +45,7 @@ def replay(image: Image, volume: Path, presence: Presence) -> None:
     if (image.data / "backup_label").exists() or (image.data / "recovery.signal").exists():
         _move_log(folder, image.data / "pg_wal")
         target = (folder / TARGET).read_text() if (folder / TARGET).exists() else ""
-        say(f"replaying the archived log until {target or 'its end'}")
+        log_line(f"replaying the archived log until {target or 'its end'}")
         complaints = _recover(image, target, presence)
         if _NO_LATER_COMMIT in complaints:
             complaints = _recover(image, "", presence)

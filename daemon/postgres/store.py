@@ -30,15 +30,18 @@ _log = logging.getLogger(__name__)
 
 
 class EncampStore(dcs.AbstractDCS):
-    """`tell` informs the guard, and `ask` makes one attempt within so many seconds."""
+    """`report` informs the guard, and `ask` makes one attempt within so many seconds."""
 
     def __init__(
-        self, config: Any, tell: Callable[[News, float], None], ask: Callable[[Ask, float], Reply] = node.ask
+        self,
+        config: Any,
+        report: Callable[[News, float], None],
+        ask: Callable[[Ask, float], Reply] = node.ask,
     ) -> None:
         super().__init__({key: config[key] for key in ("name", "scope", "loop_wait")}, Null())
         self._dynamic = config["encamp"]["dynamic"]
         self._member = _member_name(config["name"])
-        self._tell = tell
+        self._report = report
         self._attempt = ask
         self._retry_s = self._dynamic["retry_timeout"]
         self._position = 0
@@ -61,7 +64,7 @@ class EncampStore(dcs.AbstractDCS):
                 raise DCSError(reply.error)
             time.sleep(_PAUSE_S)
         if isinstance(change, database.Acquire | database.Renew) and not reply.is_refused:
-            self._tell(News.PROOF, sent_at)
+            self._report(News.PROOF, sent_at)
         self._store = reply.store
         return reply
 
@@ -76,7 +79,7 @@ class EncampStore(dcs.AbstractDCS):
 
     def _load_cluster(self, path: str, loader: Callable[[Any], Any]) -> dcs.Cluster:
         if threading.current_thread() is threading.main_thread():
-            self._tell(News.ALIVE, now())
+            self._report(News.ALIVE, now())
         reply = self._ask()
         if self._is_sync_in_doubt and reply.store.leader == self._member:
             # a write without an answer could still name a standby that lacks commits by then; a new index rules it out

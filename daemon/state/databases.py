@@ -70,6 +70,10 @@ class Databases:
         named = (each for each in Volumes(self._tables).all() if each.key[:2] == (row.namespace, row.volume))
         return {member_name(volume): volume for volume in named if volume.state != DELETING}
 
+    def superseded(self, row: Database) -> list[DynamicVolume]:
+        kept = (each for each in Volumes(self._tables).all() if each.superseded_by and each.state != DELETING)
+        return [each for each in kept if (each.namespace, each.copy_of) == (row.namespace, row.volume)]
+
     def volume_of(self, row: Database, alloc: AllocOutline) -> DynamicVolume | None:
         """None if it has had another one, which was replaced."""
         volume = self._tables.volumes.get((row.namespace, row.volume, alloc.node_id))

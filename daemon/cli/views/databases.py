@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from daemon.api.databases import DatabaseStatus, InstanceStatus
 from daemon.cli.terminal.text import Report, clean, iso, section, short, table
 from daemon.model.base import NS_PER_S
+from daemon.model.wording import some_names
 from plugins.sizes import size
 
 _HEADER = ("Node", "Role", "Activity", "Lag", "Has All Commits", "Allocation")
@@ -14,6 +15,9 @@ def status(databases: Sequence[DatabaseStatus]) -> Report:
     report: Report = []
     for database in databases:
         lines = [*table(_HEADER, map(_row, database.instances)), database.verdict, *_archive(database)]
+        if database.superseded:
+            kept = clean(some_names(database.superseded))
+            lines.append(f"Earlier data is kept in {kept}; `encamp volume delete` frees its space.")
         report += section(database.group, lines)
     return report
 

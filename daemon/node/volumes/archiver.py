@@ -144,7 +144,9 @@ class Archiver:
         names: list[str] = []
         with spool.open_spool(path) as source, Folder.at(self._outbox) as outbox:
             waiting = spool.log_files(source)
-            for name in waiting if spool.segments_in(source, waiting[-1:]) else ():
+            if not spool.segments_in(source, waiting[-1:]):
+                return [], []
+            for name in waiting:
                 bundle.size_bytes += spool.copy_file(source, outbox, name)
                 names.append(name)
                 if bundle.is_full and not name.endswith(".history"):

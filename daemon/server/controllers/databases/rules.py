@@ -75,9 +75,11 @@ def to_retire(state: State, row: Database, job: Job, group: TaskGroup, idle_s: C
     """The standby that is to get a new volume, or none; or "". `idle_s`: for how long a member has not followed."""
     assert group.postgres is not None
     store, databases = row.store, state.databases
+    if not store.is_writable:
+        return ""
     standbys = {member: volume for member, volume in databases.volumes(row).items() if volume.is_standby}
     running = {databases.member_of(row, alloc) for alloc in databases.instances(row)}
-    for member, volume in standbys.items() if store.is_writable else ():
+    for member, volume in standbys.items():
         node, activity = state.node(volume.node_id), store.activity(member)
         is_surplus = len(standbys) > group.postgres.standby and member not in running
         is_stuck = activity is Activity.WAITING and idle_s(member) >= AWAY_S

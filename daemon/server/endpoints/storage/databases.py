@@ -82,6 +82,7 @@ class DatabaseEndpoints(Endpoints):
             restorable_from_ns=from_ns,
             restorable_until_ns=until_ns if from_ns else 0,
             archive_problem=wal_archives.problem_of(state, row) or wal_archives.why_no_period(state, row),
+            superseded=tuple(sorted(volume.name for volume in state.databases.superseded(row))),
             instances=tuple(sorted(instances, key=lambda each: (not each.is_primary, each.node_name))),
         )
 

@@ -98,6 +98,8 @@ async def test_a_diverged_primary_keeps_its_data_and_starts_anew(site, pair):
         await site.cluster.as_node(before.node_id, api.NODE_ASK_STORE, alloc_id=before.id)
     [standby] = set(site.cluster.nodes("db")) - {new}
     assert await site.volumes() == sorted([(new, "ready"), (old, "superseded"), (standby, "standby")])
+    [kept] = (await site.status()).superseded
+    assert (await site.cluster.call(api.VOLUME_GET, id=kept)).volume.node_id == before.node_id
 
 
 async def test_the_standby_of_a_machine_that_stays_away_is_replaced(site, pair):

@@ -317,7 +317,7 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
             *("Ingress.Approve", "Ingress.SetAcme", "Ingress.SetUI", "Route.Retry"),
             # and tests/unit/server/controllers/ingress/test_absences.py these
             *("Job.SetMaintenance", "Job.SetOutagePage"),
-            # and tests/unit/server/test_databases.py this one
+            # and tests/unit/server/databases/test_databases.py this one
             "Database.Handover",
             # and tests/unit/server/test_wal_archives.py these
             *("Database.Restore", "Database.Copy"),
