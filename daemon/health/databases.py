@@ -49,7 +49,7 @@ def verdict_of(state: State, row: Database) -> Verdict:
     is_strict = group is not None and group.postgres is not None and group.postgres.strict
     effect = "Commits wait for a standby" if is_strict else "The primary has the only copy of new commits"
     standbys = [
-        f"the standby on {name} {_OF_STANDBY[store.activity(member)]}"
+        f"the standby on {name} {'has a full disk' if store.is_full(member) else _OF_STANDBY[store.activity(member)]}"
         for member, name in sorted(names.items())
         if member != store.leader
     ]
@@ -64,10 +64,12 @@ def verdict_of(state: State, row: Database) -> Verdict:
 
 def _without_primary(row: Database, names: dict[str, str], target: str) -> str:
     store = row.store
-    if any(store.is_safe(member) for member in store.members):
+    if any(store.is_safe(member) and not store.is_full(member) for member in store.members):
         return "There is no primary now, and an instance that has all commits is about to take over."
     safe = [name for member, name in sorted(names.items()) if store.is_safe(member)]
     awaited = "No instance is known to have all commits"
     if safe:
         awaited = f"It waits for {some_names(safe)}, which has all commits"
+    if any(store.is_safe(member) for member in store.members):
+        awaited += ", but a full disk"
     return f"There is no primary. {awaited}; `encamp db promote -force {target}` goes on with another."

@@ -7,12 +7,14 @@ configuration is this member's own, and is never stored.
 
 import json
 import logging
+import shutil
 import threading
 import time
 from collections.abc import Callable, Mapping
 from copy import deepcopy
 from typing import Any
 
+from msgspec.structs import replace
 from patroni import dcs
 from patroni.exceptions import DCSError
 from patroni.postgresql.mpp import Null
@@ -24,6 +26,8 @@ from daemon.postgres.configuration import NAME_PREFIX
 from daemon.postgres.guard import News, now
 
 _POSITIONS = ("xlog_location", "receive_lsn", "replay_lsn")
+#: two segments of the log.
+_FREE_BYTES_MIN = 32 << 20
 _PAUSE_S = 0.1
 _LONG_POLL_S = 5.0
 _log = logging.getLogger(__name__)
@@ -44,6 +48,7 @@ class EncampStore(dcs.AbstractDCS):
         self._report = report
         self._attempt = ask
         self._retry_s = self._dynamic["retry_timeout"]
+        self._data = config["postgresql"]["data_dir"]
         self._position = 0
         self._store = Store()
         self._is_sync_in_doubt = False
@@ -89,7 +94,10 @@ class EncampStore(dcs.AbstractDCS):
 
     def touch_member(self, data: dict[str, Any]) -> bool:
         self._position = data.get("xlog_location", self._position)
-        member = as_member(data)
+        return self._describe(as_member(data))
+
+    def _describe(self, member: Member) -> bool:
+        member = replace(member, is_full=shutil.disk_usage(self._data).free < _FREE_BYTES_MIN)
         return self._store.members.get(self._member) == member or self._write(
             database.Describe(member=member)
         )
@@ -114,6 +122,10 @@ class EncampStore(dcs.AbstractDCS):
         wanted = dcs.SyncState.from_node(version, value)
         standbys = tuple(map(_member_name, wanted.voters))
         sync = Sync(leader=_member_name(wanted.leader or ""), standbys=standbys, index=version or 0)
+        # a crash for lack of space looks like the loss of the standby
+        own = self._store.members.get(self._member)
+        if own is not None and not self._describe(own):
+            return False
         try:
             reply = self._ask(database.SetSync(sync=sync))
         except DCSError:

@@ -32,11 +32,17 @@ class Activity(StrEnum):
     DIVERGED = "diverged"
 
 
+#: those of a standby whose server runs.
+FOLLOWING = (Activity.WAITING, Activity.STREAMING)
+
+
 class Member(Wire, frozen=True, kw_only=True):
     """One instance, as it last described itself."""
 
     activity: Activity = Activity.STOPPED
     timeline: int = 0
+    #: its disk has no room for more of the log.
+    is_full: bool = False
     #: Patroni's own description, as JSON, without the positions in the log.
     details: str = ""
 
@@ -90,7 +96,19 @@ class Store(Wire, frozen=True, kw_only=True):
     def successors(self) -> list[str]:
         """The standbys that could take over now without a loss."""
         recorded = self.sync.standbys if self.sync.leader == self.leader else ()
-        return [member for member in recorded if self.activity(member) is Activity.STREAMING]
+        streaming = (member for member in recorded if self.activity(member) is Activity.STREAMING)
+        return [member for member in streaming if not self.is_full(member)]
+
+    def is_full(self, member: str) -> bool:
+        return member in self.members and self.members[member].is_full
+
+    def must_yield(self, member: str) -> bool:
+        """Whether its disk is full, while another with room and every commit runs.
+
+        A full primary crashes again and again. Patroni would restart it, and drop its standby from the record.
+        """
+        running = (name for name in self.members if self.activity(name) in FOLLOWING)
+        return self.is_full(member) and any(self.is_safe(name) and not self.is_full(name) for name in running)
 
     def is_safe(self, member: str) -> bool:
         """Whether it has every acknowledged commit."""
@@ -183,6 +201,10 @@ def changed(store: Store, member: str, change: Change, index: int) -> Store | No
     """The store after a member's change in the log entry of this index; None: it is refused."""
     is_leader = store.leader == member
     match change:
+        case Acquire() | Renew() if store.must_yield(member):
+            return None
+        case SetSync() if store.must_yield(member) and set(store.sync.standbys) - set(change.sync.standbys):
+            return None
         case Acquire() | Renew() | Release() if is_leader:
             return replace(store, leader="", leader_index=index) if isinstance(change, Release) else store
         case Acquire() if not store.leader and _may_lead(store, member):

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import shutil
+import subprocess
 import time
 import urllib.error
 import urllib.request
@@ -259,6 +260,26 @@ def test_commits_go_on_without_a_standby_that_is_silent_or_stops_and_it_is_given
         a.sql(f"INSERT INTO ledger SELECT {number} FROM pg_switch_wal()")
     a.sql("CHECKPOINT")
     b.start().reaches(Activity.DIVERGED)
+
+
+@pytest.mark.parametrize("crashes", [True, pytest.param(False, marks=pytest.mark.long)])
+def test_a_primary_with_a_full_disk_leaves_the_writes_to_its_standby(group, crashes):
+    a, b = group.add("a"), group.add("b")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=300M", "tmpfs", a.volume], check=True)
+    try:
+        a.start()
+        b.start().becomes_safe()
+        with Ledger(a, b) as ledger:
+            acknowledges(group, ledger, a)
+            with (a.volume / "ballast").open("wb") as ballast:
+                os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(a.volume).free)
+            with contextlib.suppress(psycopg.Error):
+                for _ in range(3 * crashes):
+                    a.sql("CREATE TEMPORARY TABLE t (); SELECT pg_switch_wal()")
+            acknowledges(group, ledger, b)
+        assert_complete(ledger, b)
+    finally:
+        subprocess.run(["umount", "--lazy", a.volume], check=True)
 
 
 @pytest.mark.long

@@ -24,6 +24,7 @@ class Member:
         self._name = name
         dynamic = {"retry_timeout": 0.05}
         config = {"name": f"encamp_{name}", "scope": "db", "loop_wait": 1, "encamp": {"dynamic": dynamic}}
+        config["postgresql"] = {"data_dir": "."}
         self.store = EncampStore(config, self._hear, self._ask)
 
     def _hear(self, news: News, at: float) -> None:

@@ -85,7 +85,8 @@ def to_retire(state: State, row: Database, job: Job, group: TaskGroup, idle_s: C
         is_stuck = activity is Activity.WAITING and idle_s(member) >= AWAY_S
         if not store.is_safe(member) and (is_surplus or is_stuck or activity is Activity.DIVERGED):
             return member
-        is_away = (node is None or node.lost) and not store.is_safe(member) and idle_s(member) >= AWAY_S
+        is_out_of_order = node is None or node.lost or store.is_full(member)
+        is_away = is_out_of_order and not store.is_safe(member) and idle_s(member) >= AWAY_S
         is_leaving = node is not None and node.drain_strategy is not None and node.drain_strategy.move_volumes
         if (is_away or is_leaving) and _has_spare_node(state, job, group):
             return member

@@ -9,7 +9,7 @@ import shlex
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict
-from daemon.model.storage.database import Activity, Database
+from daemon.model.storage.database import FOLLOWING, Database
 from daemon.model.storage.volume import DynamicVolume
 from daemon.model.storage.wal_archive import LATEST_NS
 from daemon.server.controllers.volumes.placement import out_of_reach
@@ -66,7 +66,7 @@ def require_restorable(state: State, volume: DynamicVolume) -> None:
     if not out_of_reach(state, volume):
         return
     for member, other in state.databases.volumes(row).items():
-        is_running = row.store.activity(member) in (Activity.WAITING, Activity.STREAMING)
+        is_running = row.store.activity(member) in FOLLOWING
         if is_running and not out_of_reach(state, other):
             raise Conflict(
                 f'volume "{volume.name}" was not restored, because a standby has its data; '

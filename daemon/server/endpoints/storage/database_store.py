@@ -79,9 +79,9 @@ class DatabaseStoreEndpoints(Endpoints):
     async def _change(self, alloc: Allocation, row: Database, member: str, change: Change) -> bool:
         """Whether it was made. Raises: Unavailable."""
         context = self._context
-        if isinstance(change, Acquire | Renew) and row.store.leader == member:
-            return self._leader().databases.leases[row.key].renew(row.store, context.clock.mono_s())
         store = changed(row.store, member, change, context.state.index + 1)
+        if store is not None and isinstance(change, Acquire | Renew) and row.store.leader == member:
+            return self._leader().databases.leases[row.key].renew(row.store, context.clock.mono_s())
         if store is None or (isinstance(change, Acquire) and alloc.terminal):
             return False
         if store == row.store:

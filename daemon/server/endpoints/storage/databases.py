@@ -7,7 +7,7 @@ from daemon.health import wal_archives
 from daemon.health.databases import node_names, verdict_of
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
-from daemon.model.storage.database import Activity, Database, Handover
+from daemon.model.storage.database import FOLLOWING, Database, Handover
 from daemon.model.wording import some_names
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.controllers.databases.controller import TABLE
@@ -116,9 +116,7 @@ class DatabaseEndpoints(Endpoints):
             target = shlex.quote(f"{row.job_id}/{row.group}")
             raise Conflict(f"the primary still holds its lock; `encamp db switchover {target}` loses nothing")
         positions = self._leader().databases.leases[row.key].positions
-        running = (
-            name for name in store.members if store.activity(name) in (Activity.WAITING, Activity.STREAMING)
-        )
+        running = (name for name in store.members if store.activity(name) in FOLLOWING)
         return sorted(running, key=lambda member: (not store.is_safe(member), -positions.get(member, 0)))
 
     def _loss(self, row: Database, member: str, names: dict[str, str]) -> str:

@@ -113,6 +113,17 @@ async def test_the_standby_of_a_machine_that_stays_away_is_replaced(site, pair):
     assert set(site.cluster.nodes("db")) == {"n1", "n2", "n3"} - {standby}
 
 
+@pytest.mark.parametrize("is_standby_full", [False, True])
+async def test_a_full_primary_keeps_its_lock_only_if_its_standby_is_full_too(site, pair, is_standby_full):
+    primary, standby = pair
+    site.doing.clear()
+    await site.ask(standby, Describe(member=Member(activity=Activity.WAITING, is_full=is_standby_full)))
+    own = await site.ask(primary, Describe(member=Member(activity=Activity.WRITING, is_full=True)))
+    alone = SetSync(sync=Sync(leader=own.member, index=own.store.sync.index))
+    for change in (alone, Renew(), Acquire()):
+        assert (await site.ask(primary, change)).is_refused != is_standby_full
+
+
 async def test_no_copy_is_given_up_while_there_is_no_primary(site, pair):
     primary, standby = pair
     await site.record(primary)
