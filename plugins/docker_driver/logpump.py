@@ -6,9 +6,9 @@ stays open. A kill between the two repeats one batch (64 KiB at most), and loses
 deleted before it was read is lost; the task's events report this if it can be detected.
 
 A full disk or a power loss can leave a torn record in the engine's file, at which every read from the beginning fails.
-The pump then asks for ever fewer of the last messages, which the engine finds from the end, until a read succeeds.
 Docker 28 reports no error: it ends every stream at that record, although the container runs. The pump then attaches to
-the container, and copies its output as it comes.
+the container, and copies its output as it comes. It never asks for the last messages: reading backwards across such a
+record can crash Docker 20.10, and with it every container.
 
 Not here: the format of a stream (logframes).
 """
@@ -56,11 +56,11 @@ TELL_AGAIN_S: Final = 600.0
 #: how long a pump that is closed waits for the write in progress.
 LAST_WRITE_S: Final = 5.0
 NO_READING_STATUS: Final = (500, 501)
-#: the most messages that are asked for behind a torn record.
-TAIL_MAX: Final = 65_536
 #: so many streams in a row that end within this time, without output, mean that the engine cannot read its file.
 DEAD_ENDS_MAX: Final = 3
 DEAD_END_S: Final = 30.0
+#: so do fewer, if it reports an error.
+COMPLAINTS_MAX: Final = 2
 GAP_LINE: Final = b"\n[encamp: output is missing here, because the container engine has lost it]\n"
 
 
@@ -121,8 +121,6 @@ class LogPump:
         self._ended = asyncio.Event()
         self._stream: EngineStream | None = None
         self._abandoned = False
-        #: None: read all that the engine has; otherwise only so many messages at the end.
-        self._tail: int | None = None
         self._has_complained = False
         self._dead_ends = 0
         self._told_s: dict[str, float] = {}
@@ -160,9 +158,6 @@ class LogPump:
                     self._has_complained = False
                     began_s = asyncio.get_running_loop().time()
                     await self._copy(resume)
-                    if self._try_shorter_tail(has_advanced=resume.position != position):
-                        position = resume.position
-                        continue
                     if not self._abandoned and not await self._is_running():
                         return
                     if await self._is_unreadable(began_s, has_advanced=resume.position != position):
@@ -187,24 +182,13 @@ class LogPump:
         finally:
             self.close()
 
-    def _try_shorter_tail(self, *, has_advanced: bool) -> bool:
-        """Choose what the next read asks for. True: the engine has failed, and that read may succeed."""
-        if not self._has_complained or (self._tail == 0 and not has_advanced):
-            self._tail = None
-            return False
-        if has_advanced:
-            self._tail = None
-        elif self._tail is None:
-            self._tail = TAIL_MAX
-        else:
-            self._tail //= 2
-        return True
-
     async def _is_unreadable(self, began_s: float, *, has_advanced: bool) -> bool:
         """Count a stream that has ended while the container runs."""
         is_short = asyncio.get_running_loop().time() - began_s < DEAD_END_S
         is_dead_end = is_short and not (has_advanced or self._ended.is_set())
         self._dead_ends = self._dead_ends + 1 if is_dead_end else 0
+        if self._has_complained:
+            return self._dead_ends >= COMPLAINTS_MAX
         return self._dead_ends >= DEAD_ENDS_MAX and await self.engine.follows_rotation()
 
     async def _read_attached(self, resume: Resume) -> None:
@@ -236,7 +220,7 @@ class LogPump:
         """Copy everything from the position to the container's end, or until the stream breaks."""
         if self._ended.is_set():
             await self._read(resume, follow=False)
-        elif self._tail is not None or await self.engine.follows_rotation():
+        elif await self.engine.follows_rotation():
             await self._read(resume, follow=True)
         else:
             await self._read_on_bell(resume)
@@ -275,8 +259,6 @@ class LogPump:
         since = resume.position.since()
         if since:
             query["since"] = since
-        if self._tail is not None:
-            query["tail"] = self._tail
         path = f"/containers/{self.container}/logs"
         return self.engine.stream("GET", path, query=query, answer_timeout_s=None)
 

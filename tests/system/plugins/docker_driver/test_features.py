@@ -314,8 +314,11 @@ async def test_output_that_the_engine_has_thrown_away_is_an_event(
 
 
 @pytest.mark.root
-@pytest.mark.parametrize("tty", [False, True])
-async def test_output_goes_on_behind_a_torn_record_of_the_engine(drivers, make_task, client, tty):
+@pytest.mark.parametrize(
+    ("tty", "torn"), [(False, b"\0\0\3\x84torn"), (True, b"\0\0\3\x84torn"), (False, b"torn\0\0\0\2")]
+)
+async def test_output_goes_on_behind_a_torn_record_of_the_engine(drivers, make_task, client, tty, torn):
+    """The last kind ends like a whole record. Docker 20.10 crashes if it reads backwards across it."""
     task = make_task("i=0; while :; do i=$((i+1)); echo line$i; sleep 0.02; done", config={"tty": tty})
     first = drivers.make()
     handle = await first.start(task)
@@ -324,14 +327,12 @@ async def test_output_goes_on_behind_a_torn_record_of_the_engine(drivers, make_t
     root = Path(client.info()["DockerRootDir"])
     (file,) = root.glob(f"containers/{handle.state['container_id']}/local-logs/container.log")
     with file.open("ab") as log:
-        log.write((900).to_bytes(4, "big") + b"torn")
+        log.write(torn)
     size = file.stat().st_size
     await until(lambda: file.stat().st_size > size + 4000)
 
     await drivers.make().recover(handle)
-    # Docker 28 returns nothing that is in its file behind the record, so only later output can arrive
-    is_recent = int(client.version()["Version"].partition(".")[0]) >= 28
-    await until(lambda: re.search(r"line([3-9]|\d\d)\d\d" if is_recent else "line300", log_text(task)))
+    await until(lambda: re.search(r"line([3-9]|\d\d)\d\d", log_text(task)))
     lines = log_text(task).splitlines()
     assert sum("output is missing here" in line for line in lines) == 1
     numbers = [int(line[4:]) for line in lines if line.startswith("line")]
