@@ -7,7 +7,7 @@ from daemon.model.errors import Conflict
 from daemon.model.storage.backup import DAY_NS
 from daemon.model.storage.database import Database
 from daemon.model.storage.snapshots import Snapshot
-from daemon.model.storage.volume import BACKUP, READY, DynamicVolume
+from daemon.model.storage.volume import READY, DynamicVolume
 from daemon.model.wording import iso
 from daemon.state.state import State
 
@@ -15,8 +15,8 @@ from daemon.state.state import State
 _KEPT_NS = 7 * DAY_NS
 #: a base backup needs the log from its end on, and may be stored much later.
 _MARGIN_NS = DAY_NS // 4
-#: between a backup and one that the archive needs.
-_REST_NS = 600 * NS_PER_S
+#: between a base backup and another that the archive needs; less, if the first was cut off.
+_REST_NS, _SHORT_REST_NS = 600 * NS_PER_S, 15 * NS_PER_S
 
 
 def archived_volume(state: State, row: Database) -> DynamicVolume | None:
@@ -79,9 +79,14 @@ def needs_base(state: State, volume: DynamicVolume, now_ns: int) -> bool:
     if archived_volume(state, row) != volume or _continued(state, row, volume):
         return False
     deployment = state.latest_deployment(row.namespace, row.job_id)
+    return now_ns >= _rests_until_ns(volume) and not (deployment is not None and deployment.active)
+
+
+def _rests_until_ns(volume: DynamicVolume) -> int:
     last = volume.operation
-    is_resting = last is not None and last.kind == BACKUP and now_ns < last.modify_time_ns + _REST_NS
-    return not is_resting and not (deployment is not None and deployment.active)
+    if last is None or not last.is_base_backup:
+        return 0
+    return last.modify_time_ns + (_SHORT_REST_NS if last.is_interrupted else _REST_NS)
 
 
 def problem_of(state: State, row: Database) -> str:

@@ -90,6 +90,7 @@ def _lose_primary(owner: Owner) -> None:
 
 def _drop_and_restore(owner: Owner) -> None:
     ledger = owner.orders.ledger
+    expect("a restorable period", lambda: owner.orders.status()["RestorableFrom"])
     ledger.query("insert into ledger values ('the last one')")
     pause(1)
     second_before = f"{datetime.now():%H:%M:%S}"

@@ -319,7 +319,7 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
             *("Job.SetMaintenance", "Job.SetOutagePage"),
             # and tests/unit/server/databases/test_databases.py this one
             "Database.Handover",
-            # and tests/unit/server/test_wal_archives.py these
+            # and tests/unit/server/databases/test_wal_archives.py these
             *("Database.Restore", "Database.Copy"),
             # and tests/unit/server/test_private_network.py these
             *("Network.Enable", "Network.Disable"),

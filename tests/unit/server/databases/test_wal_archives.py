@@ -10,11 +10,8 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.storage.database import LEASE_S, Acquire, Activity
 from daemon.model.storage.wal_archive import LATEST_NS, Archive
-from tests.unit.server.test_database_backups import DATA, details, is_founded_anew, perform, started
-from tests.unit.server.test_databases import site
+from tests.unit.server.databases.test_database_backups import DATA, details, is_founded_anew, perform, started
 from tests.unit.server.test_spread_projects import BACKUP
-
-__all__ = ["site"]
 
 
 def now_ns(site):
@@ -64,6 +61,18 @@ async def test_only_the_node_of_the_primary_gets_the_repository_and_is_believed(
     site.doing[standby] = Activity.CLONING
     await asyncio.sleep(2)
     assert (await report(site, standby)).duty is api.Duty.WAIT
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+async def test_a_first_base_backup_that_a_failover_ends_is_repeated_at_once(site, is_interrupted):
+    nodes = await started(site, backup=BACKUP)
+    await site.cluster.kit.until("a backup", lambda: any(each.step for each in site.state.volumes.all()), 60)
+    if is_interrupted:
+        await site.fail_over(*nodes)
+    else:
+        await perform(site, error="the storage is away", listings={})
+    await asyncio.sleep(60)
+    assert bool((await details(site)).step) == is_interrupted
 
 
 async def test_without_a_schedule_nothing_is_archived(site):

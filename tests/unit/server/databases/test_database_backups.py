@@ -13,10 +13,8 @@ from daemon.model.storage.database import LEASE_S, Acquire, Activity, Leave
 from daemon.model.storage.snapshots import Snapshot
 from daemon.model.storage.volume import Step
 from daemon.server.endpoints.storage.volume_data import VolumeDataEndpoints
-from tests.unit.server.test_databases import db, site
+from tests.support.database_site import db
 from tests.unit.server.test_frozen_backups import MEDIA
-
-__all__ = ["site"]
 
 DATA = "shop-data"
 BACKUP = ", backup: {target: offsite, cron: never}"
