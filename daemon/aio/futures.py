@@ -34,7 +34,8 @@ async def all_or_cancel(work: Iterable[Coroutine[Any, Any, None]]) -> None:
     """Run all of it. The first error cancels the rest, and is raised as it is when that has ended."""
     async with Scope("parts", on_failure=lambda name, error: None) as scope:
         tasks = [scope.spawn(each, "part") for each in work]
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+        if tasks:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
         for task in tasks:
             if task.done():
                 task.result()

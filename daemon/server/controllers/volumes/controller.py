@@ -320,8 +320,7 @@ class VolumeController(Controller):
             return
         try:
             volumes = self.backup_set(volume)
-            is_incomplete = any(out_of_reach(self._context.state, each) for each in volumes)
-            await self.back_up([volume] if is_incomplete or freezes.may_stop(volumes) else volumes)
+            await self.back_up([volume] if freezes.may_stop(volumes) else volumes)
         except Conflict as error:
             log.debug("the archive of volume %s gets its base backup later: %s", volume.name, error)
 
