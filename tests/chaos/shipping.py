@@ -158,10 +158,10 @@ def import_image(laptop: Laptop, name: str, archive: bytes, changes: list[str]) 
     laptop.shell(f"docker push {name}")
 
 
-def clean_up(cluster: Cluster, name: str) -> None:
+def clean_up(cluster: Cluster, name: str, purge: str = "-purge") -> None:
     for job in cluster.read("job status"):
         if job["ID"] in (name, f"{name}-staging"):
-            cluster.insist(f"job stop -yes -purge {job['ID']}")
+            cluster.insist(f"job stop -yes {purge} {job['ID']}")
     for volume in cluster.read("volume list"):
         if volume["Name"].startswith(name):
             cluster.insist(f"volume delete -yes {volume['ID']}")

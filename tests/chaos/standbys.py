@@ -281,7 +281,8 @@ def with_orders(cluster: Cluster) -> Iterator[Orders]:
             laptop.shell(invite(cluster, "-management"))
             yield Orders(cluster, laptop)
         finally:
-            clean_up(cluster, JOB)
+            # with its values, which the next round would inherit
+            clean_up(cluster, JOB, "-purge -volumes")
 
 
 def standby_round(kinds: Sequence[str], cluster: Cluster) -> None:

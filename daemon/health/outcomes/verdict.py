@@ -17,6 +17,7 @@ from daemon.health.outcomes.services import deployed, of_service, under_way
 from daemon.model.alloc import AllocOutline
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobType
+from daemon.model.job import Job
 from daemon.model.monitoring.condition import Cause, Phase
 from daemon.model.monitoring.last_words import why_bad
 from daemon.model.releases import history
@@ -28,6 +29,8 @@ from daemon.model.wording import many, some_names
 
 #: how long the servers may need to fail a release on probation that has no room.
 _ROOM_VERDICT_NS = 3 * NS_PER_S
+#: how long an instance of a database may wait for its new volume, or for the one before it on its node to stop.
+_DATABASE_VERDICT_NS = 60 * NS_PER_S
 _BATCH = (JobType.BATCH, JobType.SYSBATCH)
 
 
@@ -98,8 +101,11 @@ def _of_placement(attempt: Attempt, submission: Evaluation) -> Outcome | None:
         return None
     takes_turns = job.has_inputs and not attempt.query.skips_completion
     may_fail_for_it = row is not None and row.active and row.has_probation and job.version > 0
+    patience_ns = _ROOM_VERDICT_NS if may_fail_for_it else 0
+    if _lacks_only_instances_of_databases(job, submission):
+        patience_ns = _DATABASE_VERDICT_NS
     if takes_turns or (
-        may_fail_for_it and not attempt.deadlines.has_passed(submission.modify_time_ns + _ROOM_VERDICT_NS)
+        patience_ns and not attempt.deadlines.has_passed(submission.modify_time_ns + patience_ns)
     ):
         return under_way(attempt)
     return Outcome(
@@ -117,6 +123,11 @@ def _was_evaluated_after(attempt: Attempt, evaluation: Evaluation) -> bool:
 def _lacks_room(evaluation: Evaluation) -> bool:
     is_blocked = evaluation.status is EvalStatus.BLOCKED and not evaluation.awaited
     return is_blocked or bool(evaluation.failed_tg_allocs)
+
+
+def _lacks_only_instances_of_databases(job: Job, evaluation: Evaluation) -> bool:
+    databases = {group.name for group in job.task_groups if group.postgres is not None}
+    return bool(evaluation.failed_tg_allocs) and evaluation.failed_tg_allocs.keys() <= databases
 
 
 def _still_lacks_room(attempt: Attempt) -> bool:

@@ -208,6 +208,14 @@ async def test_the_plan_shows_both_nodes_before_there_is_a_volume(site):
     assert len(set(group.nodes)) == 2 and group.on_loss == "fails-over"
 
 
+async def test_the_verdict_waits_for_the_volume_of_a_further_standby(site, pair):
+    job, _ = site.cluster.converted(db("postgres: {standby: 2}"))
+    answer = await site.cluster.kit.run(job)
+    await asyncio.sleep(10)
+    outcome = (await site.cluster.call(api.JOB_OUTCOME, id="shop", since_index=answer.index)).outcome
+    assert outcome.verdict != "blocked" and site.deployments()[1] == "running"
+
+
 async def test_a_repeated_switchover_asks_only_once(site, pair):
     request = {"job_id": "shop", "write_id": WriteId(writer="laptop", number=1)}
     await site.cluster.call(api.DATABASE_HANDOVER, **request)
