@@ -99,7 +99,7 @@ def _drop_and_restore(owner: Owner) -> None:
     owner.differences["-to 14:02:30"] = f"-yes -to {second_before}"
     owner.follow("Restore any moment", owner.orders.laptop)
     retry(ledger.judge, 30)
-    if not ledger.query("select from ledger where name = 'the last one'"):
+    if not ledger.query("select name from ledger where name = 'the last one'"):
         raise Failure("the restore lacks the last commit before its moment")
 
 
