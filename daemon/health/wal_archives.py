@@ -117,7 +117,8 @@ def why_no_period(state: State, row: Database) -> str:
             "Its log is not archived, because its volume has no scheduled backups; see `encamp help backups`"
         )
     if not _continued(state, row, volume):
-        return "No moment of its present data can be restored before its next backup, which begins by itself"
+        earlier = "; earlier moments still can" if base_backups(state, volume) else ""
+        return f"No new commit can be restored before its next backup, which begins by itself{earlier}"
     if not row.archive.end:
         return "None of its log is archived yet. If it stays so, remove the server's own `archive_mode`"
     return ""

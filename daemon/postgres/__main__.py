@@ -9,7 +9,7 @@ import msgspec
 from daemon.model.errors import InvalidInput
 from daemon.model.storage.database import Activity, Briefing, Initialize, Store
 from daemon.postgres import cloning, copies, first_process, founding, guard, roles, volume
-from daemon.postgres.configuration import write_configuration
+from daemon.postgres.configuration import NAME_PREFIX, write_configuration
 from daemon.postgres.first_process import StopSignal, log_line
 from daemon.postgres.image import Image, inspect_image
 from daemon.postgres.node import SECRETS
@@ -105,8 +105,12 @@ def _leave(image: Image, member: str, presence: Presence) -> None:
 
 
 def _let_stand_alone(image: Image) -> None:
-    """Let the plain image start on the data as a writable server. Patroni makes it a standby again at each start."""
+    """Let the plain image start on the data as a writable server, whose log no member's slot keeps for ever.
+
+    At each start, Patroni makes it a standby again, and creates the slots.
+    """
     (image.data / "standby.signal").unlink(missing_ok=True)
+    volume.drop_slots(image.data, NAME_PREFIX)
 
 
 if __name__ == "__main__":

@@ -57,7 +57,7 @@ def entries(data: Path) -> list[Path]:
 
 
 def discard_unfinished_clone(data: Path) -> None:
-    """The only way in which anything in a volume is ever deleted."""
+    """The only way in which data in a volume is ever deleted."""
     if not (data / CLONE).exists():
         return
     for path in entries(data):
@@ -65,6 +65,13 @@ def discard_unfinished_clone(data: Path) -> None:
             _remove(path)
     sync_folder(data)
     _remove(data / CLONE)
+
+
+def drop_slots(data: Path, prefix: str) -> None:
+    """Of a server that does not run."""
+    for slot in data.glob(f"pg_replslot/{prefix}*"):
+        # PostgreSQL removes such a folder itself, also if it is incomplete
+        shutil.rmtree(slot.rename(slot.with_suffix(".tmp")))
 
 
 def _remove(path: Path) -> None:

@@ -149,6 +149,7 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
         "max_freeze_ns": 7,
         "is_base_backup": 7,
         "replay_until_ns": 7,
+        "needs_later_write": 7,
         "is_copy": 7,
     }
 
@@ -178,6 +179,8 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     is_base_backup: bool = False
     #: this record's database replays its archived log until this time of day; 0: it replays none.
     replay_until_ns: int = 0
+    #: the servers cannot tell until when that log was archived, so only a later write in it proves that it is whole.
+    needs_later_write: bool = False
     #: it gets the data of another database.
     is_copy: bool = False
     #: the id of the record that runs restic for all of them, or for those of its node if a backup has several.

@@ -524,7 +524,7 @@ class Backups:
         if base.line:
             restic = log_repository(member.order.access, self._site.config.state_path)
             async with self._place_for_stills() as place:
-                self.warnings += await replay.fetch_log(restic, base, operation.replay_until_ns, path, place)
+                self.warnings += await replay.fetch_log(restic, base, operation, path, place)
 
 
 def _other_disk(path: str, tags: Sequence[str]) -> list[str]:

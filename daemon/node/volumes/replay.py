@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from daemon.aio.threads import in_thread
 from daemon.model.errors import Conflict
 from daemon.model.storage.snapshots import Snapshot
+from daemon.model.storage.volume import VolumeOperation
 from daemon.model.storage.wal_archive import COPIED, LATEST_NS, REPLAY, TARGET, Segment, joined
 from daemon.model.wording import iso
 from daemon.node.volumes import directories, spool, still
@@ -14,8 +15,11 @@ from daemon.restic.client import MissingRepository, Restic
 from plugins.folder import Folder
 
 
-async def fetch_log(restic: Restic, base: Snapshot, until_ns: int, volume: str, place: str) -> list[str]:
+async def fetch_log(
+    restic: Restic, base: Snapshot, restore: VolumeOperation, volume: str, place: str
+) -> list[str]:
     """`place`: an empty directory of the agent's. Returns warnings. Raises: Conflict, OSError, ValueError."""
+    until_ns = restore.replay_until_ns
     bundles = await _bundles_after(restic, base)
     parts = [Segment(0, base.log_end, 0)]
     for bundle in bundles:
@@ -27,8 +31,8 @@ async def fetch_log(restic: Restic, base: Snapshot, until_ns: int, volume: str, 
         parts = joined([*parts, *await in_thread(_deliver, f"{place}/{bundle.id}", volume)])
     reached = iso(max(parts[0].written_ns, base.time_ns), UTC)
     ends_early = parts[0].written_ns < until_ns
-    has_gap = not bundles or len(parts) > 1
-    if ends_early and has_gap and until_ns != LATEST_NS:
+    may_lack_writes = not bundles or len(parts) > 1 or restore.needs_later_write
+    if ends_early and may_lack_writes and until_ns != LATEST_NS:
         raise Conflict(
             f"the archive lacks a part of the log after {reached}; choose a time until then, or after a later backup"
         )

@@ -117,6 +117,7 @@ def test_a_database_survives_a_stop_and_a_kill_and_then_runs_without_encamp(grou
     a.start(is_plain=True).becomes_primary()
     a.sql("INSERT INTO ledger VALUES (0)")
     assert_complete(ledger, a)
+    assert not a.sql("SELECT slot_name FROM pg_replication_slots")
 
 
 def signal_patroni(instance: Instance, name: str) -> None:

@@ -31,7 +31,8 @@ class DatabaseRestoreEndpoints(Endpoints):
             raise InvalidInput(f"that time is not in the past: for the servers, it is {iso(wall_ns, UTC)}")
         base = wal_archives.base_for(state, volume, request.time_ns, wall_ns)
         through_ns = self._leader().databases.archived_ns(row)
-        is_awaited = base.line == row.archive.line and through_ns < request.time_ns
+        is_current = base.line == row.archive.line
+        is_awaited = is_current and through_ns < request.time_ns
         is_archiving = row.store.is_writable and wal_archives.archived_volume(state, row) is not None
         if is_awaited and (row.archive.error or not (is_archiving and request.dry_run)):
             raise Conflict(
@@ -39,7 +40,9 @@ class DatabaseRestoreEndpoints(Endpoints):
                 f"or see `encamp db status {row.job_id}/{row.group}`"
             )
         if not request.dry_run:
-            await self._begin(volume, volume, base, replay_until_ns=request.time_ns)
+            await self._begin(
+                volume, volume, base, replay_until_ns=request.time_ns, needs_later_write=not is_current
+            )
         return api.DatabaseRestorePlan(
             group=row.group, volume_id=volume.id, time_ns=request.time_ns, is_awaited=is_awaited
         )

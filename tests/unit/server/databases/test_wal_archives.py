@@ -105,6 +105,21 @@ async def test_a_restore_waits_for_the_archive_and_begins_a_new_line_with_a_new_
     assert not (await restore(site, moment_ns, dry_run=True)).is_awaited
 
 
+@pytest.mark.parametrize("has_new_line", [False, True])
+async def test_only_the_present_line_is_trusted_to_be_whole_without_a_later_write(site, pair, has_new_line):
+    primary, _ = pair
+    moment_ns = now_ns(site)
+    await report(site, primary)
+    if has_new_line:
+        await restore(site, moment_ns)
+        site.doing.clear()
+        await perform(site)
+        assert await is_founded_anew(site, primary)
+        await base_backup(site)
+    await restore(site, moment_ns)
+    assert (await details(site)).operation.needs_later_write == has_new_line
+
+
 async def test_a_stall_and_its_gap_are_alerts_until_a_new_backup(site, pair):
     primary, _ = pair
     await report(site, primary, error="the storage is away", through_ns=0)
