@@ -34,6 +34,7 @@ from daemon.postgres.first_process import restore_locale
 from daemon.postgres.guard import News
 from daemon.postgres.lost_log import LostLog
 from daemon.postgres.runtime import PYTHON_SCRIPT
+from daemon.postgres.settings import MINIMUMS
 from daemon.postgres.store import EncampStore
 
 #: a stop waits so long for its checkpoint.
@@ -51,6 +52,15 @@ class _Ha(patroni.ha.Ha):
     def __init__(self, process: Patroni) -> None:
         super().__init__(process)
         self._lost_log = LostLog(self.state_handler)
+        self._has_restarted = False
+
+    def enforce_primary_role(self, message: str, promote_message: str) -> str:
+        """A standby cannot start with lower limits than its primary has, so they take a restart after its promotion."""
+        outcome = super().enforce_primary_role(message, promote_message)
+        has_old_limits = any(name in MINIMUMS for name in self.state_handler.pending_restart_reason)
+        if has_old_limits and not self._has_restarted and self.state_handler.is_primary():
+            self._has_restarted, _ = self.restart({}, run_async=True)
+        return outcome
 
     def check_failsafe_topology(self) -> bool:
         sent_at = guard.now()

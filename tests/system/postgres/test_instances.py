@@ -284,6 +284,19 @@ def test_a_primary_with_a_full_disk_leaves_the_writes_to_its_standby(group, cras
 
 
 @pytest.mark.long
+def test_a_lowered_limit_holds_after_an_update(group):
+    a, b = pair(group, "-c", "max_connections=150")
+    with Ledger(a, b) as ledger:
+        for each in (b, a):
+            each.stop()
+            assert each.exit_code() == 0
+            each.start("-c", "max_connections=40").becomes_safe()
+        acknowledges(group, ledger, b)
+    assert b.sql("SHOW max_connections") == ["40"]
+    assert_complete(ledger, b)
+
+
+@pytest.mark.long
 def test_with_strict_no_commit_is_acknowledged_without_a_standby(group):
     group.strict = True
     a, b = pair(group)
