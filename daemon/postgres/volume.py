@@ -68,7 +68,7 @@ def discard_unfinished_clone(data: Path) -> None:
 
 
 def drop_slots(data: Path, prefix: str) -> None:
-    """Of a server that does not run."""
+    """Remove the replication slots with this prefix. The server must not run."""
     for slot in data.glob(f"pg_replslot/{prefix}*"):
         # PostgreSQL removes such a folder itself, also if it is incomplete
         shutil.rmtree(slot.rename(slot.with_suffix(".tmp")))
