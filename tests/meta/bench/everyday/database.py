@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import shutil
 import time
 from contextlib import suppress
 from functools import partial
@@ -53,7 +54,8 @@ def _deploy(product):
     at_once(
         lambda machine: machine.run("docker", "import", *options, "postgres.tar", _IMAGE), product.machines
     )
-    (SHARE / "backups").mkdir(exist_ok=True)
+    shutil.rmtree(SHARE / "backups", ignore_errors=True)
+    (SHARE / "backups").mkdir()
     fill_in("orders.yaml", clerk=CLERK)
     for line in (
         "cluster network enable",
