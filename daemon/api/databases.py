@@ -48,6 +48,8 @@ class DatabaseStatus(Wire, frozen=True, kw_only=True):
     restorable_until_ns: int = 0
     #: why none can, or why the archive does not go on.
     archive_problem: str = ""
+    #: new commits should be restorable, and are not.
+    is_archive_failing: bool = False
     #: the names of the volumes that keep the data of former instances, or from before a restore.
     superseded: tuple[str, ...] = ()
 

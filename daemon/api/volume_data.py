@@ -320,9 +320,11 @@ class NodeVolumeRequest(Query, frozen=True, kw_only=True):
     hidden: Annotated[tuple[Text, ...], Meta(max_length=1000)] = ()
 
 
-class VolumeRoom(Answer, frozen=True, kw_only=True):
+class VolumeMeasure(Answer, frozen=True, kw_only=True):
     #: of the volume, if one was named.
     used_bytes: Size = 0
+    #: it has the data of a PostgreSQL, with rows in an UNLOGGED table.
+    has_unlogged_rows: bool = False
     #: what a new volume may take on the node's disk.
     room_bytes: Size = 0
 
@@ -383,7 +385,7 @@ NODE_FETCH_FILES = Operation(
 READ_FILES = Operation(
     "ClientVolume.Read", NodeVolumeRequest, FilePage, Kind.READ, served_by="node", needs=_OF_NODE, http=None)
 MEASURE_VOLUME = Operation(
-    "ClientVolume.Measure", NodeVolumeRequest, VolumeRoom, Kind.READ, served_by="node", needs=_OF_NODE, http=None)
+    "ClientVolume.Measure", NodeVolumeRequest, VolumeMeasure, Kind.READ, served_by="node", needs=_OF_NODE, http=None)
 READ_ARCHIVE = Operation(
     "ClientVolume.Export", NodeVolumeRequest, Empty, Kind.READ, served_by="node", is_stream=True,
     needs=_OF_NODE, http=None)

@@ -3,18 +3,20 @@
 import shlex
 from typing import NamedTuple
 
+from daemon.model.enums import ClientStatus
 from daemon.model.storage.database import Activity, Database
 from daemon.model.wording import some_names
 from daemon.state.state import State
 
 _OF_STANDBY = {
-    Activity.STOPPED: "does not run",
+    Activity.STOPPED: "is starting",
     Activity.CLONING: "is copying the data",
     Activity.WAITING: "gets nothing from the primary",
     Activity.STREAMING: "is catching up",
     Activity.WRITING: "is giving up its role",
     Activity.DIVERGED: "waits for a new volume",
 }
+_UNLOGGED = " but the rows of UNLOGGED tables, as would a restart; `ALTER TABLE ... SET LOGGED` keeps them"
 
 
 class Verdict(NamedTuple):
@@ -42,14 +44,15 @@ def verdict_of(state: State, row: Database) -> Verdict:
         return Verdict(False, False, _without_primary(row, names, target))
     if successors := store.successors:
         ready = some_names([names.get(member, member) for member in successors])
-        return Verdict(True, True, f"A failover to {ready} would lose nothing.")
+        exception = _UNLOGGED if store.members[store.leader].has_unlogged_rows else ""
+        return Verdict(True, True, f"A failover to {ready} would lose nothing{exception}.")
     group = state.databases.group(row)
     if group is not None and group.postgres is not None and not group.postgres.standby:
         return Verdict(True, True, "It asks for no standby, so it waits for its machine if that fails.")
     is_strict = group is not None and group.postgres is not None and group.postgres.strict
     effect = "Commits wait for a standby" if is_strict else "The primary has the only copy of new commits"
     standbys = [
-        f"the standby on {name} {'has a full disk' if store.is_full(member) else _OF_STANDBY[store.activity(member)]}"
+        f"the standby on {name} {_of_standby(state, row, member, logs)}"
         for member, name in sorted(names.items())
         if member != store.leader
     ]
@@ -59,7 +62,23 @@ def verdict_of(state: State, row: Database) -> Verdict:
             False,
             f"{effect}, and no other node can take a standby; add one, or free disk space.",
         )
-    return Verdict(not is_strict, False, f"{effect}: {', '.join(standbys)}; {logs}.")
+    return Verdict(not is_strict, False, f"{effect}: {', '.join(standbys)}.")
+
+
+def _of_standby(state: State, row: Database, member: str, logs: str) -> str:
+    """What keeps it from taking over."""
+    store, databases = row.store, state.databases
+    if store.is_full(member):
+        return "has a full disk; free some space"
+    if member in store.members:
+        activity = store.activity(member)
+        return f"{_OF_STANDBY[activity]}; {logs}" if activity is Activity.WAITING else _OF_STANDBY[activity]
+    node = state.node(databases.volumes(row)[member].node_id)
+    if node is None or node.lost:
+        return "is down with its machine; after five minutes, another node gets one if it can"
+    own = (alloc for alloc in databases.instances(row) if databases.member_of(row, alloc) == member)
+    is_new = any(alloc.client_status is ClientStatus.PENDING for alloc in own)
+    return _OF_STANDBY[Activity.STOPPED] if is_new else f"does not run; {logs}"
 
 
 def _without_primary(row: Database, names: dict[str, str], target: str) -> str:

@@ -89,9 +89,8 @@ class _Patroni(Patroni):
         _pass_to_server(config["encamp"]["arguments"])
         super().__init__(config, logger)
         assert isinstance(self.dcs, EncampStore)
-        threading.Thread(
-            target=self.dcs.wake_on_changes, args=[lambda: self.received_sigterm], daemon=True
-        ).start()
+        for watch in (self.dcs.wake_on_changes, self.dcs.watch_tables):
+            threading.Thread(target=watch, args=[lambda: self.received_sigterm], daemon=True).start()
         signal.signal(guard.STOP_SIGNAL, lambda *_: threading.Thread(target=self._stop, daemon=True).start())
 
     def ensure_unique_name(self, cluster: Any) -> None:

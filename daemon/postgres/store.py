@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from copy import deepcopy
+from pathlib import Path
 from typing import Any
 
 from msgspec.structs import replace
@@ -21,7 +22,7 @@ from patroni.postgresql.mpp import Null
 
 from daemon.model.storage import database
 from daemon.model.storage.database import LEASE_S, Activity, Ask, Change, Member, Reply, Store, Sync
-from daemon.postgres import node
+from daemon.postgres import node, volume
 from daemon.postgres.configuration import NAME_PREFIX
 from daemon.postgres.guard import News, now
 
@@ -30,6 +31,7 @@ _POSITIONS = ("xlog_location", "receive_lsn", "replay_lsn")
 _FREE_BYTES_MIN = 32 << 20
 _PAUSE_S = 0.1
 _LONG_POLL_S = 5.0
+_TABLES_EVERY_S = 30.0
 _log = logging.getLogger(__name__)
 
 
@@ -50,6 +52,7 @@ class EncampStore(dcs.AbstractDCS):
         self._retry_s = self._dynamic["retry_timeout"]
         self._data = config["postgresql"]["data_dir"]
         self._position = 0
+        self._has_unlogged_rows = False
         self._store = Store()
         self._is_sync_in_doubt = False
 
@@ -97,7 +100,8 @@ class EncampStore(dcs.AbstractDCS):
         return self._describe(as_member(data))
 
     def _describe(self, member: Member) -> bool:
-        member = replace(member, is_full=shutil.disk_usage(self._data).free < _FREE_BYTES_MIN)
+        is_full = shutil.disk_usage(self._data).free < _FREE_BYTES_MIN
+        member = replace(member, is_full=is_full, has_unlogged_rows=self._has_unlogged_rows)
         return self._store.members.get(self._member) == member or self._write(
             database.Describe(member=member)
         )
@@ -164,6 +168,12 @@ class EncampStore(dcs.AbstractDCS):
                     self.wakeup()
                 seen = reply
             time.sleep(1.0 if reply.error else _PAUSE_S)
+
+    def watch_tables(self, is_over: Callable[[], bool]) -> None:
+        """Look for unlogged rows. With many tables that takes a while, so it needs a thread of its own."""
+        while not is_over():
+            self._has_unlogged_rows = volume.has_unlogged_rows(Path(self._data))
+            time.sleep(_TABLES_EVERY_S)
 
     @property
     def ttl(self) -> int:

@@ -3,6 +3,7 @@
 import os
 import pwd
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 from daemon.model.errors import InvalidInput
@@ -50,6 +51,16 @@ def check_version(data: Path, volume: Path, major: str) -> None:
 
 def has_database(data: Path) -> bool:
     return (data / "PG_VERSION").exists()
+
+
+def has_unlogged_rows(folder: Path) -> bool:
+    """Whether a database in or below it has. Such a table has an empty file `_init`; that of an index has pages."""
+    for initial in folder.glob("**/base/*/*_init"):
+        rows = initial.with_name(initial.name.removesuffix("_init"))
+        with suppress(FileNotFoundError):
+            if not initial.lstat().st_size and rows.lstat().st_size:
+                return True
+    return False
 
 
 def entries(data: Path) -> list[Path]:

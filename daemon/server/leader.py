@@ -24,7 +24,7 @@ from daemon.server.controllers.autoscaling.controller import Autoscaler
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.csi.controller import CSIController
 from daemon.server.controllers.databases.controller import DatabaseController
-from daemon.server.controllers.databases.room import Room
+from daemon.server.controllers.databases.disks import Disks
 from daemon.server.controllers.databases.standby_volumes import StandbyVolumeController
 from daemon.server.controllers.dependencies import DependencyController
 from daemon.server.controllers.deployments.controller import DeploymentController
@@ -90,7 +90,7 @@ class Leader:
         tokens: TokenStore,
         examine: Examine,
         ask_action: AskAction,
-        room: Room,
+        disks: Disks,
         deliveries: Deliveries,
         routes: RouteController,
         acme: AskAcme,
@@ -115,7 +115,7 @@ class Leader:
         self.key_rotation = add(KeyRotation(context, encrypter))
         self.locks = add(Locks(context))
         self.databases = add(DatabaseController(context, tokens))
-        add(StandbyVolumeController(context, room))
+        add(StandbyVolumeController(context, disks))
         self.gc = add(GcController(context, config.server.job_gc_interval_s, Ages.of(config.server)))
         self.csi = add(CSIController(context))
         repositories = Repositories(context, tokens)

@@ -43,7 +43,7 @@ from daemon.server.consumers import GuardedConsumer
 from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts.delivery import Deliveries
 from daemon.server.controllers.alerts.messages import own_ui_url
-from daemon.server.controllers.databases.room import Room
+from daemon.server.controllers.databases.disks import Disks
 from daemon.server.controllers.heartbeats.grace import GracePeriod
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.replication import is_shared_write
@@ -351,7 +351,7 @@ class Server:
             tokens=self.tokens,
             examine=self._diagnosis.examine,
             ask_action=self._ask_action,
-            room=Room(self.context.state, self.to_node),
+            disks=Disks(self.context.state, self.to_node),
             routes=RouteController(self.context, self.config, self.encrypter, self.acl.of_task),
             acme=self.ports.acme,
             blobs=self.blobs,

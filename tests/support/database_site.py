@@ -1,11 +1,13 @@
 """The project `shop` with a database, on a server in virtual time. The test plays the nodes and Patroni."""
 
 import asyncio
+from collections import defaultdict
 
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus, NodeStatus
+from daemon.model.errors import Unavailable
 from daemon.model.storage.database import (
     LEASE_S,
     Acquire,
@@ -37,6 +39,13 @@ class Site:
         self.cluster, self.state = cluster, cluster.state
         #: by node: what its Patroni repeats every second.
         self.doing = {}
+        #: by node: what it says about its disk; None: nothing.
+        self.disks = defaultdict(api.VolumeMeasure)
+
+    async def measure(self, operation, request, node, call):
+        if operation is not api.MEASURE_VOLUME or self.disks[node.name] is None:
+            raise Unavailable("the node does not answer")
+        return self.disks[node.name]
 
     def alloc(self, node):
         allocs = (each for each in self.state.allocs_by_job("default", "shop") if each.task_group == "db")

@@ -41,11 +41,11 @@ def _locate(session: Session, typed: str) -> dict[str, Any]:
 def status(session: Session, target: str, as_json: bool) -> int:
     """Show the primary and the standbys of a database, and whether a failover would lose anything.
 
-    Exits 2 if it takes no writes, or asks for a standby and has none that could take over without a loss.
+    Exits 2 if it takes no writes, lacks a standby that could take over without a loss, or its archive is failing.
     """
     databases = session.call(api.DATABASE_STATUS, **_locate(session, target)).databases
     session.show(databases, views.status(databases), as_json=as_json)
-    return 0 if all(database.is_protected for database in databases) else 2
+    return 0 if all(each.is_protected and not each.is_archive_failing for each in databases) else 2
 
 
 @command("switchover", example="encamp db switchover shop/db")

@@ -43,6 +43,8 @@ class Member(Wire, frozen=True, kw_only=True):
     timeline: int = 0
     #: its disk has no room for more of the log.
     is_full: bool = False
+    #: no standby has these.
+    has_unlogged_rows: bool = False
     #: Patroni's own description, as JSON, without the positions in the log.
     details: str = ""
 

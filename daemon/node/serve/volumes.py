@@ -19,6 +19,7 @@ lazy from daemon.node.volumes import seeded
 lazy from daemon.node.volumes.archives import export, import_
 lazy from daemon.node.volumes.mirror import answer, disk_bytes
 lazy from daemon.node.volumes.spare_room import room_bytes
+lazy from daemon.postgres.volume import has_unlogged_rows
 
 #: how long an import waits for the next part of its archive.
 _SILENCE_S = 600.0
@@ -43,14 +44,18 @@ class VolumeEndpoints:
             raise Conflict(f"the source node cannot read the volume: {error}") from error
 
     @handles(api.MEASURE_VOLUME)
-    async def measure(self, request: api.NodeVolumeRequest, call: Call) -> api.VolumeRoom:
+    async def measure(self, request: api.NodeVolumeRequest, call: Call) -> api.VolumeMeasure:
         """ClientVolume.Measure."""
         path = await self._manager().path(request.storage_id) if request.storage_id else ""
         with _explained("the disk cannot be measured"):
-            used_bytes = await asyncio.to_thread(disk_bytes, path) if path else 0
-            return api.VolumeRoom(
-                used_bytes=used_bytes, room_bytes=await asyncio.to_thread(room_bytes, self._volumes_path)
-            )
+            return await asyncio.to_thread(self._measure, path)
+
+    def _measure(self, path: str) -> api.VolumeMeasure:
+        return api.VolumeMeasure(
+            used_bytes=disk_bytes(path) if path else 0,
+            has_unlogged_rows=bool(path) and has_unlogged_rows(Path(path)),
+            room_bytes=room_bytes(self._volumes_path),
+        )
 
     @handles(api.CHECK_SEED)
     async def check_seed(self, request: api.NodeVolumeRequest, call: Call) -> api.SeedResponse:

@@ -17,6 +17,7 @@ from daemon.server.cluster.directory import Directory
 from daemon.server.cluster.peers import Peers
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
+from daemon.server.controllers.databases.disks import Disks
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.endpoints.jobs.admission import JobAdmission
 from daemon.server.events.buffer import ChangeBuffer
@@ -69,6 +70,10 @@ class Parts:
         return JobAdmission(
             self.context, AdmissionParts(self.config.vaults, self.acl.of_task, self.acl.of_token, values)
         )
+
+    @cached_property
+    def disks(self) -> Disks:
+        return Disks(self.context.state, self.to_node)
 
 
 class Endpoints:

@@ -14,6 +14,7 @@ import pytest
 
 from daemon.model.storage.database import LEASE_S, Activity
 from daemon.postgres import roles, runtime
+from daemon.postgres.volume import has_unlogged_rows
 from tests.support import engine, images
 from tests.support.engine import docker_engine
 from tests.support.postgres_images import UID, ensure_official
@@ -138,6 +139,19 @@ def plain_database(group: Group, **variables: str) -> Instance:
     a.becomes_primary()
     a.sql("INSERT INTO ledger VALUES (0)")
     return a
+
+
+def test_the_files_of_a_running_server_show_whether_it_has_unlogged_rows(group):
+    a = plain_database(group)
+    for statement, has_rows in (
+        ("CREATE UNLOGGED TABLE holds (id serial PRIMARY KEY, note text)", False),
+        ("INSERT INTO holds DEFAULT VALUES", True),
+        ("TRUNCATE holds", False),
+        ("INSERT INTO holds DEFAULT VALUES", True),
+        ("ALTER TABLE holds SET LOGGED", False),
+    ):
+        a.sql(statement)
+        assert has_unlogged_rows(a.volume.parent) == has_rows, statement
 
 
 @pytest.mark.long

@@ -42,6 +42,17 @@ def excuse_missing_standbys(submission: Submission) -> Job:
     return replace(submission.job, excused_groups=tuple(sorted(excused)))
 
 
+def warn_of_ended_databases(submission: Submission) -> Iterator[str]:
+    assert submission.current is not None
+    for before in submission.current.task_groups:
+        group = submission.job.group(before.name)
+        if before.postgres is not None and group is not None and group.postgres is None:
+            yield (
+                f'without `postgres`, "{group.name}" has no standby and its log is not archived; '
+                "it keeps the primary's data"
+            )
+
+
 def require_own_count(submission: Submission) -> None:
     """Raises: InvalidInput."""
     for group in submission.job.task_groups:

@@ -32,6 +32,16 @@ def original_volume(state: State, job: Job, group: TaskGroup) -> DynamicVolume:
     return volumes[0]
 
 
+def adopted_volumes(state: State, job: Job) -> Iterator[tuple[TaskGroup, DynamicVolume]]:
+    """The groups that become databases with this job, each with the volume that may already have data."""
+    current = state.job(*job.key)
+    for group in job.task_groups:
+        before = current.group(group.name) if current is not None else None
+        if group.postgres is not None and (before is None or before.postgres is None):
+            named = (each for each in state.volumes.of_job(job) if each.name == group.database_volume)
+            yield from ((group, each) for each in named if each.host_path and not each.is_standby)
+
+
 def new_standbys(state: State, job: Job) -> Iterator[tuple[TaskGroup, int]]:
     """The groups that have more standbys in this job than in its stored version, and how many more."""
     current = state.job(*job.key)

@@ -10,7 +10,7 @@ from daemon.model.monitoring.fault import Subject
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.databases.controller import TABLE, log
-from daemon.server.controllers.databases.room import Room
+from daemon.server.controllers.databases.disks import Disks
 from daemon.server.controllers.subscriptions import Subscription, on_topic
 from daemon.state.commands import VolumesPut
 
@@ -26,9 +26,9 @@ class StandbyVolumeController(Controller):
     log = log
     failure = "a standby did not get its volume, which will be retried"
 
-    def __init__(self, context: ServerContext, room: Room) -> None:
+    def __init__(self, context: ServerContext, disks: Disks) -> None:
         super().__init__(context)
-        self._room = room
+        self._disks = disks
         #: by the key of a database.
         self._retry_at_s: dict[str, float] = {}
 
@@ -54,7 +54,7 @@ class StandbyVolumeController(Controller):
         if len(databases.volumes(row)) >= group.postgres.instances:
             return
         try:
-            volume = await self._room.standby_volume(job, group)
+            volume = await self._disks.standby_volume(job, group)
             # the job may have lost its standby while the nodes were asked
             if databases.group(row) == group:
                 volume = replace(volume, id=context.ids.new())

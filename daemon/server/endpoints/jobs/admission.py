@@ -163,6 +163,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Warn(job_steps.warn_of_deferred_changes, only=Feature.UPDATE),
     Warn(pins.warn_of_unpinned_revert, (Purpose.REVERT,)),
     Warn(job_steps.warn_of_undone_scaling, only=Feature.UPDATE),
+    Warn(databases.warn_of_ended_databases, only=Feature.UPDATE),
     Warn(job_steps.warn_of_lost_hosts, only=Feature.UPDATE),
     Warn(job_steps.warn_of_repeated_work, only=Feature.UPDATE),
     Warn(env_steps.warn_of_uncompared_values, (Purpose.PLAN, Purpose.DIFF), only=Feature.UPDATE),

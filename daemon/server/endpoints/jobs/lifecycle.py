@@ -19,7 +19,6 @@ from daemon.model.runs.job_kinds import is_parent
 from daemon.model.scheduling.rebalance import REPAIR_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.plain_values import is_hidden, visible_diff
-from daemon.server.controllers.databases.room import Room
 from daemon.server.controllers.ingress.admission import replaced_jobs
 from daemon.server.controllers.ingress.status import Status
 from daemon.server.controllers.launches.periodic import next_ns
@@ -60,7 +59,6 @@ class JobEndpoints(Endpoints):
     def __init__(self, parts: Parts) -> None:
         super().__init__(parts)
         self._dry_runner = DryRunner(parts.context, parts.leader)
-        self._room = Room(parts.context.state, parts.to_node)
         self.rollouts = RolloutEndpoints(parts, self._prepare)
 
     # ---- writes ----
@@ -76,7 +74,7 @@ class JobEndpoints(Endpoints):
             await self._tokens.need_key()
         if any(group.postgres for group in request.job.task_groups):
             # the job is admitted again afterwards, because the state changes while nodes are asked
-            await self._room.require_for_new_standbys(self._prepare(request, call)[0])
+            await self._parts.disks.require_fit(self._prepare(request, call)[0])
         job, source, warnings = self._prepare(request, call)
         values = self._values.sealed(job, enclosure) if enclosure.has_values else ()
         if files is not None:
@@ -157,7 +155,7 @@ class JobEndpoints(Endpoints):
                 job_modify_index=before.job_modify_index if before else 0,
                 warnings=admitted.warnings,
             )
-        await self._room.require_for_new_standbys(job)
+        await self._parts.disks.require_fit(job)
         new_volumes = (
             planned_volumes(state, job, request.new_volumes, request.new_volumes_node_id)
             if request.new_volumes

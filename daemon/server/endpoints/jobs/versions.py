@@ -116,6 +116,7 @@ class VersionEndpoints(Endpoints):
     async def revert(self, request: api.JobRevertRequest, call: Call) -> api.JobRegisterResponse:
         """Register an earlier version's spec as a new version. One that was stable needs no canaries."""
         entry, revert = revert_entry(self._context, self._admission, request, call)
+        await self._parts.disks.require_fit(revert.job)
         warnings = revert.warnings
         if revert.kept_values:
             warnings += (kept_values_warning(revert.kept_values),)

@@ -74,6 +74,7 @@ class DatabaseEndpoints(Endpoints):
         verdict = verdict_of(state, row)
         from_ns = wal_archives.restorable_from_ns(state, row, self._context.clock.wall_ns())
         until_ns = max(from_ns, self._leader().databases.archived_ns(row))
+        failure = wal_archives.problem_of(state, row)
         return api.DatabaseStatus(
             group=row.group,
             is_writable=verdict.is_writable,
@@ -81,7 +82,8 @@ class DatabaseEndpoints(Endpoints):
             verdict=verdict.text,
             restorable_from_ns=from_ns,
             restorable_until_ns=until_ns if from_ns else 0,
-            archive_problem=wal_archives.problem_of(state, row) or wal_archives.why_no_period(state, row),
+            archive_problem=failure or wal_archives.why_no_period(state, row),
+            is_archive_failing=bool(failure),
             superseded=tuple(sorted(volume.name for volume in state.databases.superseded(row))),
             instances=tuple(sorted(instances, key=lambda each: (not each.is_primary, each.node_name))),
         )

@@ -14,6 +14,7 @@ async def site(tmp_path, monkeypatch):
         for name in ("n1", "n2", "n3"):
             await cluster.add(name)
         site = Site(cluster)
+        monkeypatch.setattr(cluster.kit.server.to_node, "ask", site.measure)
         asking = asyncio.create_task(site.keep_asking())
         yield site
         assert not asking.done()

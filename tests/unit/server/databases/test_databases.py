@@ -298,22 +298,60 @@ async def test_a_client_is_not_blamed_for_crashes_in_a_failover(site, fails_over
     assert site.deployments()[1] == ("successful" if fails_over else "failed")
 
 
-async def test_a_standby_goes_only_where_its_data_has_room(site, monkeypatch):
+async def test_a_standby_goes_only_where_its_data_has_room(site):
     await site.cluster.deploy(db(""))
     [home] = site.cluster.nodes("db")
-    room = dict.fromkeys({"n1", "n2", "n3"} - {home}, 1 << 30)
-
-    async def measure(operation, request, node, call):
-        return api.VolumeRoom(
-            used_bytes=5 << 30 if request.storage_id else 0, room_bytes=room.get(node.name, 0)
-        )
-
-    monkeypatch.setattr(site.cluster.kit.server.to_node, "ask", measure)
+    site.disks = {name: api.VolumeMeasure(room_bytes=1 << 30) for name in ("n1", "n2", "n3")}
+    site.disks[home] = api.VolumeMeasure(used_bytes=5 << 30)
     for attempt in (site.cluster.plan, site.cluster.deploy):
         with pytest.raises(InvalidInput, match=r"lacks room for 5.* free some space \(2 of 3"):
             await attempt(db())
     assert site.state.job("default", "shop").version == 0
-    chosen = max(room, key=lambda name: next(node.id for node in site.state.nodes() if node.name == name))
-    room[chosen] = 6 << 30
+    chosen = max((node for node in site.state.nodes() if node.name != home), key=lambda node: node.id).name
+    site.disks[chosen] = api.VolumeMeasure(room_bytes=6 << 30)
     await site.cluster.deploy(db())
     assert await site.found() == (home, chosen)
+
+
+@pytest.mark.parametrize("settings", ["postgres: {standby: 1}", "postgres: {standby: 0}"])
+@pytest.mark.parametrize(
+    ("disk", "why"), [(api.VolumeMeasure(has_unlogged_rows=True), "SET LOGGED"), (None, "does not answer")]
+)
+async def test_data_is_not_adopted_if_it_may_lose_unlogged_rows(site, settings, disk, why):
+    await site.cluster.deploy(db(settings))
+    await site.cluster.deploy(db(""))
+    [home] = site.cluster.nodes("db")
+    site.disks[home] = disk
+    for attempt in (site.cluster.plan, site.cluster.deploy):
+        with pytest.raises(InvalidInput, match=why):
+            await attempt(db(settings))
+    with pytest.raises(InvalidInput, match=why):
+        await site.cluster.call(api.JOB_REVERT, job_id="shop", job_version=0)
+    assert site.state.job("default", "shop").version == 1
+
+
+async def test_unlogged_rows_of_a_running_database_are_named_and_hold_up_no_release(site, pair):
+    primary, _ = pair
+    del site.doing[primary]
+    site.disks[primary] = api.VolumeMeasure(has_unlogged_rows=True)
+    await site.ask(primary, Describe(member=Member(activity=Activity.WRITING, has_unlogged_rows=True)))
+    assert "nothing but the rows of UNLOGGED tables" in (await site.status()).verdict
+    await site.cluster.plan(db(), client("one"))
+
+
+async def test_the_status_tells_a_dead_machine_from_a_standby_that_starts_or_has_ended(site, pair):
+    primary, standby = pair
+    await site.record(primary)
+    site.doing[standby] = Activity.STOPPED
+    await asyncio.sleep(2)
+    assert f"on {standby} is starting." in (await site.status()).verdict
+    del site.doing[standby]
+    await asyncio.sleep(LEASE_S + 2)
+    assert "does not run; `encamp logs shop/db`" in (await site.status()).verdict
+    await site.lose(standby)
+    assert "is down with its machine" in (await site.status()).verdict
+
+
+async def test_a_plan_says_what_ends_with_the_line(site, pair):
+    warnings = (await site.cluster.plan(db(""))).warnings
+    assert any("has no standby and its log is not archived" in each for each in warnings)

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.storage.backup import DAY_NS
 from daemon.model.storage.database import LEASE_S, Acquire, Activity
 from daemon.model.storage.wal_archive import LATEST_NS, Archive
 from tests.unit.server.databases.test_database_backups import DATA, details, is_founded_anew, perform, started
@@ -125,12 +126,14 @@ async def test_a_stall_and_its_gap_are_alerts_until_a_new_backup(site, pair):
     await report(site, primary, error="the storage is away", through_ns=0)
     await asyncio.sleep(5)
     assert "the storage is away. Check the backup target" in (await alerts(site))[0]
+    assert (await site.status()).is_archive_failing
     await report(site, primary, start=300, end=400)
     await asyncio.sleep(5)
     assert "has a gap" in (await alerts(site))[0] and not (await site.status()).restorable_from_ns
     site.log_end = 400
     await base_backup(site)
-    assert not await alerts(site) and (await site.status()).restorable_from_ns
+    status = await site.status()
+    assert not await alerts(site) and status.restorable_from_ns and not status.is_archive_failing
 
 
 async def test_a_failover_continues_the_archive_unless_it_was_forced(site, pair):
@@ -157,3 +160,11 @@ async def test_a_lost_database_returns_with_all_of_its_log(site, pair):
 async def test_a_database_is_no_copy_of_itself(site, pair):
     with pytest.raises(InvalidInput, match="cannot replace itself"):
         await site.cluster.call(api.DATABASE_COPY, job_id="shop", source_job_id="shop")
+
+
+async def test_the_log_is_kept_from_the_last_backup_before_the_past_week(site, pair):
+    primary, _ = pair
+    first_ns = (await site.status()).restorable_from_ns
+    clock = site.cluster.kit.server.context.clock
+    clock.wall_ns = lambda: first_ns + 30 * DAY_NS
+    assert first_ns - DAY_NS < (await report(site, primary)).kept_from_ns < first_ns
