@@ -166,5 +166,6 @@ async def test_the_log_is_kept_from_the_last_backup_before_the_past_week(site, p
     primary, _ = pair
     first_ns = (await site.status()).restorable_from_ns
     clock = site.cluster.kit.server.context.clock
-    clock.wall_ns = lambda: first_ns + 30 * DAY_NS
+    wall_ns = clock.wall_ns
+    clock.wall_ns = lambda: wall_ns() + 30 * DAY_NS
     assert first_ns - DAY_NS < (await report(site, primary)).kept_from_ns < first_ns
