@@ -115,7 +115,7 @@ def _throughput(product):
         "by hand": partial(_transactions_a_second, theirs),
     }
     for pid in (ours, theirs):
-        _pgbench(pid, "--initialize", "--scale=10")
+        _client(pid, "pgbench", "--initialize", "--scale=10")
     yield from in_turn(_PGBENCH, measures)
     for machine in (primary, standby):
         machine.run("docker", "rm", "--force", "--volumes", "pair", "by-hand")
@@ -144,13 +144,15 @@ def _by_hand_address(pid):
     return next((address for address in addresses_of(pid) if address.startswith("10.99.")), "")
 
 
-def _pgbench(pid, *options):
+def _client(pid, program, *options):
     inside = ("nsenter", "--net", f"--target={pid}", "env", "PGPASSWORD=secret")
-    return run(*inside, "pgbench", "-h", "127.0.0.1", "-U", "postgres", *options, "postgres")
+    return run(*inside, program, "-h", "127.0.0.1", "-U", "postgres", *options, "postgres")
 
 
 def _transactions_a_second(pid):
-    return float(re.search(r"tps = (\S+)", _pgbench(pid, "--client=8", "--time=10"))[1])
+    """After a checkpoint the log has whole pages, so each turn of both begins with one."""
+    _client(pid, "psql", "--command=checkpoint")
+    return float(re.search(r"tps = (\S+)", _client(pid, "pgbench", "--client=8", "--time=10"))[1])
 
 
 # ---- Patroni with etcd ----
