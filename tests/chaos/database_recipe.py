@@ -21,7 +21,7 @@ from tests.chaos.timeline import JOBS
 _LINE = "    x-encamp: {postgres: {standby: 1}}\n"
 _CLERK = f"""\
   clerk:
-    image: {REGISTRY}/postgres:17
+    image: {REGISTRY}/official/postgres:17
     restart: unless-stopped
     command: {CLERK}
     init: true
@@ -30,7 +30,7 @@ _CLERK = f"""\
 """
 _DIFFERENCES = {
     "shop": JOB,
-    "postgres:17": f"{REGISTRY}/postgres:17",
+    "postgres:17": f"{REGISTRY}/official/postgres:17",
     "change-me": "secret",
     "volumes: {data: {}}": _CLERK + "volumes: {data: {}}",
     "cluster recover": "cluster recover -yes",

@@ -276,7 +276,7 @@ def with_orders(cluster: Cluster) -> Iterator[Orders]:
     """A laptop that can deploy the project, which is removed afterwards."""
     operation = cluster.operation("standby", explains=_ALERTS)
     with operation, Laptop.of(cluster) as laptop, registry_for(*cluster.machines, laptop):
-        import_image(laptop, f"{REGISTRY}/postgres:17", *official_image())
+        import_image(laptop, f"{REGISTRY}/official/postgres:17", *official_image())
         try:
             laptop.shell(invite(cluster, "-management"))
             yield Orders(cluster, laptop)
