@@ -46,6 +46,8 @@ class DatabaseStatus(Wire, frozen=True, kw_only=True):
     #: every moment between these times of day can be restored; 0: none can.
     restorable_from_ns: int = 0
     restorable_until_ns: int = 0
+    #: so can moments from this one on, before a restore or a gap, as far as their log was archived; 0: none.
+    earlier_from_ns: int = 0
     #: why none can, or why the archive does not go on.
     archive_problem: str = ""
     #: new commits should be restorable, and are not.

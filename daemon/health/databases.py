@@ -3,7 +3,8 @@
 import shlex
 from typing import NamedTuple
 
-from daemon.model.enums import ClientStatus
+from daemon.model.alloc import Allocation
+from daemon.model.monitoring.condition import Phase
 from daemon.model.storage.database import Activity, Database
 from daemon.model.wording import some_names
 from daemon.state.state import State
@@ -76,9 +77,15 @@ def _of_standby(state: State, row: Database, member: str, logs: str) -> str:
     node = state.node(databases.volumes(row)[member].node_id)
     if node is None or node.lost:
         return "is down with its machine; after five minutes, another node gets one if it can"
-    own = (alloc for alloc in databases.instances(row) if databases.member_of(row, alloc) == member)
-    is_new = any(alloc.client_status is ClientStatus.PENDING for alloc in own)
-    return _OF_STANDBY[Activity.STOPPED] if is_new else f"does not run; {logs}"
+    own = [alloc for alloc in databases.instances(row) if databases.member_of(row, alloc) == member]
+    if not own:
+        return f"waits to be placed; if that lasts, `encamp why {shlex.quote(row.job_id)}` says why"
+    return _OF_STANDBY[Activity.STOPPED] if any(map(_is_starting, own)) else f"does not run; {logs}"
+
+
+def _is_starting(alloc: Allocation) -> bool:
+    condition = alloc.condition
+    return condition is None or (condition.phase is Phase.STARTING and condition.crash is None)
 
 
 def _without_primary(row: Database, names: dict[str, str], target: str) -> str:

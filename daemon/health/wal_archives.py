@@ -59,6 +59,17 @@ def restorable_from_ns(state: State, row: Database, wall_ns: int) -> int:
     return kept[0].time_ns if kept and row.archive.end else 0
 
 
+def earlier_from_ns(state: State, row: Database, wall_ns: int) -> int:
+    """The time of day of the first base backup from before a restore or a gap, whose log is kept; 0: there is none."""
+    volume = archived_volume(state, row)
+    kept = _kept(base_backups(state, volume), wall_ns) if volume is not None else []
+    return (
+        kept[0].time_ns
+        if volume is not None and kept and kept[0] not in _continued(state, row, volume)
+        else 0
+    )
+
+
 def base_for(state: State, volume: DynamicVolume, at_ns: int, wall_ns: int) -> Snapshot:
     """The one from which this moment is restored. Raises: Conflict."""
     kept = _kept(base_backups(state, volume), wall_ns)
@@ -117,8 +128,7 @@ def why_no_period(state: State, row: Database) -> str:
             "Its log is not archived, because its volume has no scheduled backups; see `encamp help backups`"
         )
     if not _continued(state, row, volume):
-        earlier = "; earlier moments still can" if base_backups(state, volume) else ""
-        return f"No new commit can be restored before its next backup, which begins by itself{earlier}"
+        return "No new commit can be restored before its next backup, which begins by itself"
     if not row.archive.end:
         return "None of its log is archived yet. If it stays so, remove the server's own `archive_mode`"
     return ""

@@ -12,6 +12,7 @@ from daemon.postgres import cloning, copies, first_process, founding, guard, rol
 from daemon.postgres.configuration import NAME_PREFIX, write_configuration
 from daemon.postgres.first_process import StopSignal, log_line
 from daemon.postgres.image import Image, inspect_image
+from daemon.postgres.login import read_login
 from daemon.postgres.node import SECRETS
 from daemon.postgres.presence import Presence, Stopped
 from daemon.postgres.replay import replay
@@ -50,8 +51,8 @@ def _serve(image: Image, briefing: Briefing, presence: Presence, stop: StopSigna
             f"{store.major}"
         )
     root = Path(briefing.volume_path).resolve()
-    # its files may be only for root
-    for_copy = copies.statements(root)
+    login = read_login()
+    for_copy = copies.statements(root, login)
     volume.claim(image.data, root)
     volume.discard_unfinished_clone(image.data)
     if not store.system_id and not volume.has_database(image.data):
@@ -69,7 +70,7 @@ def _serve(image: Image, briefing: Briefing, presence: Presence, stop: StopSigna
         initialize = Initialize(system_id=image.system_id(), major=image.major)
         store = presence.wait_for_store(lambda store: store.system_id, initialize)
     if _belongs(image, store, briefing.member):
-        write_configuration(briefing, image, settings)
+        write_configuration(briefing, image, settings, login)
         guard.run_patroni(image.data, stop)
     if not stop.has_come:
         log_line("this data cannot follow the primary's, and is kept; waiting for an empty volume")

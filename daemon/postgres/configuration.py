@@ -15,6 +15,7 @@ from daemon.model.storage.database import Briefing
 from daemon.model.storage.wal_archive import SEGMENT_S, SPOOL
 from daemon.postgres import roles
 from daemon.postgres.image import Image, as_arguments
+from daemon.postgres.login import Login
 from daemon.postgres.runtime import PYTHON_SCRIPT
 from daemon.postgres.settings import CHOICES, MINIMUMS
 
@@ -30,13 +31,15 @@ _SILENCE_MS = 10_000
 _REPLACED = ("config_file", "data_directory", "primary_conninfo", "primary_slot_name")
 
 
-def write_configuration(briefing: Briefing, image: Image, settings: Mapping[str, str]) -> None:
+def write_configuration(briefing: Briefing, image: Image, settings: Mapping[str, str], login: Login) -> None:
     shutil.rmtree(FOLDER, ignore_errors=True)
     FOLDER.mkdir(mode=0o700)
     (FOLDER / "pg_hba.conf").write_bytes(roles.ACCESS_RULES.encode() + _users_rules(image, settings))
     # Patroni writes it at the first start, but may need it earlier
     (FOLDER / "postgresql.conf").write_text(f"include '{settings['config_file']}'\n")
-    PATRONI_FILE.write_text(json.dumps(patroni_configuration(briefing, image, settings)))
+    configuration = patroni_configuration(briefing, image, settings)
+    configuration["encamp"]["login"] = login
+    PATRONI_FILE.write_text(json.dumps(configuration))
 
 
 def _users_rules(image: Image, settings: Mapping[str, str]) -> bytes:

@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 
 from daemon.model.storage.wal_archive import COPIED, SPOOL
+from daemon.postgres.login import Login
 
 _WITHOUT_PASSWORDS = (
     "DO $$ DECLARE name text; BEGIN FOR name IN SELECT rolname FROM pg_authid WHERE rolpassword IS NOT NULL LOOP "
@@ -11,12 +12,11 @@ _WITHOUT_PASSWORDS = (
 )
 
 
-def statements(volume: Path) -> str:
+def statements(volume: Path, login: Login) -> str:
     """The SQL for that, one statement a line; "" unless the data is such a copy. The original's passwords go."""
     if not (volume / SPOOL / COPIED).exists():
         return ""
-    user = _setting("POSTGRES_USER") or "postgres"
-    name, password = _literal(user), _literal(_setting("POSTGRES_PASSWORD"))
+    name, password = map(_literal, login)
     lines = (
         _WITHOUT_PASSWORDS,
         f"DO $$ BEGIN IF to_regrole(quote_ident({name})) IS NULL THEN EXECUTE format('CREATE ROLE %I', {name}); "
@@ -32,9 +32,3 @@ def mark_done(volume: Path) -> None:
 
 def _literal(text: str) -> str:
     return "E'" + "".join(f"\\x{byte:02x}" for byte in os.fsencode(text)) + "'"
-
-
-def _setting(name: str) -> str:
-    """As the official entrypoint reads it."""
-    file = os.environ.get(f"{name}_FILE")
-    return Path(file).read_text().rstrip("\n") if file else os.environ.get(name, "")

@@ -32,6 +32,7 @@ from daemon.postgres import guard
 from daemon.postgres.configuration import NAME_PREFIX, PATRONI_FILE
 from daemon.postgres.first_process import restore_locale
 from daemon.postgres.guard import News
+from daemon.postgres.login import Login, apply_login
 from daemon.postgres.lost_log import LostLog
 from daemon.postgres.runtime import PYTHON_SCRIPT
 from daemon.postgres.settings import MINIMUMS
@@ -53,14 +54,26 @@ class _Ha(patroni.ha.Ha):
         super().__init__(process)
         self._lost_log = LostLog(self.state_handler)
         self._has_restarted = False
+        self._login = Login(*process.config["encamp"]["login"])
+        self._has_applied_login = False
 
     def enforce_primary_role(self, message: str, promote_message: str) -> str:
         """A standby cannot start with lower limits than its primary has, so they take a restart after its promotion."""
         outcome = super().enforce_primary_role(message, promote_message)
+        if not self._has_applied_login and self.state_handler.is_primary():
+            self._apply_login()
         has_old_limits = any(name in MINIMUMS for name in self.state_handler.pending_restart_reason)
         if has_old_limits and not self._has_restarted and self.state_handler.is_primary():
             self._has_restarted, _ = self.restart({}, run_async=True)
         return outcome
+
+    def _apply_login(self) -> None:
+        """Patroni's options limit its statements to 2 s. After a failure, the next round tries again."""
+        try:
+            apply_login(self._login, self.state_handler.connection_pool.conn_kwargs)
+            self._has_applied_login = True
+        except patroni.psycopg.Error as error:
+            _log.warning("POSTGRES_PASSWORD was not applied: %s", type(error).__name__)
 
     def check_failsafe_topology(self) -> bool:
         sent_at = guard.now()

@@ -4,6 +4,7 @@ import base64
 import hashlib
 import hmac
 import os
+import re
 
 #: Patroni's superuser.
 ADMIN = "encamp_admin"
@@ -24,16 +25,22 @@ def statements(password: str) -> str:
     for role, right in ((ADMIN, "SUPERUSER"), (REPLICATION, "REPLICATION")):
         # with exit_on_error, no exception can be caught
         lines.append(f"DO $$ BEGIN IF to_regrole('{role}') IS NULL THEN CREATE ROLE {role}; END IF; END $$")
-        lines.append(f"ALTER ROLE {role} LOGIN {right} PASSWORD '{_verifier(password)}'")
+        lines.append(
+            f"ALTER ROLE {role} LOGIN {right} PASSWORD '{_verifier(password, os.urandom(16), 4096)}'"
+        )
     lines.append(f"GRANT CONNECT ON DATABASE postgres TO {REPLICATION}")
     lines.append(f"GRANT EXECUTE ON FUNCTION pg_catalog.pg_ls_waldir TO {REPLICATION}")
     return "".join(f"{line}\n" for line in lines)
 
 
-def _verifier(password: str) -> str:
+def is_verifier_of(verifier: str, password: str) -> bool:
+    """False for one that is not of SCRAM."""
+    found = re.match(r"SCRAM-SHA-256\$(\d+):([^$]+)", verifier)
+    return found is not None and verifier == _verifier(password, base64.b64decode(found[2]), int(found[1]))
+
+
+def _verifier(password: str, salt: bytes, rounds: int) -> str:
     """Source: RFC 5803."""
-    salt = os.urandom(16)
-    rounds = 4096
     salted = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, rounds)
     stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
     server_key = hmac.digest(salted, b"Server Key", "sha256")

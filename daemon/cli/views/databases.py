@@ -27,6 +27,9 @@ def _archive(database: DatabaseStatus) -> Iterator[str]:
         # the next full second
         from_ns = min(database.restorable_from_ns + NS_PER_S, database.restorable_until_ns)
         yield f"Any moment from {iso(from_ns)} to {iso(database.restorable_until_ns)} can be restored."
+    if database.earlier_from_ns:
+        since = iso(database.earlier_from_ns + NS_PER_S)
+        yield f"From {since} on, the time before a restore or a gap can be restored as far as it was archived."
     if database.archive_problem:
         yield clean(f"{database.archive_problem}.")
 

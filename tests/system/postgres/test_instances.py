@@ -311,6 +311,30 @@ def test_a_lowered_limit_holds_after_an_update(group):
 
 
 @pytest.mark.long
+def test_a_new_password_is_applied_unless_the_role_has_got_another_by_hand(group):
+    def logs_in(password):
+        with contextlib.suppress(psycopg.OperationalError), a.connect(password=password) as connection:
+            return connection.execute("SELECT pg_is_in_recovery()").fetchone() == (False,)
+        return False
+
+    def restart(password):
+        a.stop()
+        assert a.exit_code() == 0
+        a.start(POSTGRES_PASSWORD=password).reaches(Activity.WRITING)
+        group.wait("a round of Patroni as the primary", lambda: "the leader with the lock" in a.log())
+
+    a = group.add("a").start()
+    a.becomes_primary()
+    group.wait("a round of Patroni as the primary", lambda: "the leader with the lock" in a.log())
+    for password in ("it's the second", "größe"):
+        restart(password)
+        assert logs_in(password) and not a.is_writable()
+    a.run("psql", "-U", "postgres", "-c", "ALTER ROLE postgres PASSWORD 'by hand'")
+    restart("unused")
+    assert logs_in("by hand") and "the second" not in group.logs()
+
+
+@pytest.mark.long
 def test_with_strict_no_commit_is_acknowledged_without_a_standby(group):
     group.strict = True
     a, b = pair(group)

@@ -72,7 +72,8 @@ class DatabaseEndpoints(Endpoints):
             for member, name in node_names(state, row).items()
         )
         verdict = verdict_of(state, row)
-        from_ns = wal_archives.restorable_from_ns(state, row, self._context.clock.wall_ns())
+        wall_ns = self._context.clock.wall_ns()
+        from_ns = wal_archives.restorable_from_ns(state, row, wall_ns)
         until_ns = max(from_ns, self._leader().databases.archived_ns(row))
         failure = wal_archives.problem_of(state, row)
         return api.DatabaseStatus(
@@ -82,6 +83,7 @@ class DatabaseEndpoints(Endpoints):
             verdict=verdict.text,
             restorable_from_ns=from_ns,
             restorable_until_ns=until_ns if from_ns else 0,
+            earlier_from_ns=wal_archives.earlier_from_ns(state, row, wall_ns),
             archive_problem=failure or wal_archives.why_no_period(state, row),
             is_archive_failing=bool(failure),
             superseded=tuple(sorted(volume.name for volume in state.databases.superseded(row))),

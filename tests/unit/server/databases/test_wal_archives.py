@@ -102,7 +102,9 @@ async def test_a_restore_waits_for_the_archive_and_begins_a_new_line_with_a_new_
     assert await is_founded_anew(site, primary) and not (await site.status()).restorable_from_ns
     await base_backup(site)
     assert (await report(site, primary, start=50, end=200)).line != line
-    assert (await site.status()).restorable_from_ns > moment_ns
+    status = await site.status()
+    assert status.restorable_from_ns > moment_ns
+    assert (first.earlier_from_ns, status.earlier_from_ns) == (0, first.restorable_from_ns)
     assert not (await restore(site, moment_ns, dry_run=True)).is_awaited
 
 
