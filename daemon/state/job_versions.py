@@ -76,9 +76,17 @@ def with_current_counts(spec: Job, stored: Job | None, also: Collection[str] = (
     def kept(group: TaskGroup) -> TaskGroup:
         if not (group.target or group.name in also) or (now := stored.group(group.name)) is None:
             return group
-        return replace(group, count=group.scaling.clamped(now.count) if group.scaling else now.count)
+        count = kept_count(group, now)
+        return replace(group, count=group.scaling.clamped(count) if group.scaling else count)
 
     return replace(spec, task_groups=tuple(map(kept, spec.task_groups)))
+
+
+def kept_count(group: TaskGroup, now: TaskGroup) -> int:
+    """What another version of a group takes over. The instances of a database are not replicas."""
+    if not now.count or (group.postgres is None and now.postgres is None):
+        return now.count
+    return group.postgres.instances if group.postgres is not None else 1
 
 
 def without_unplaced(spec: Job, summary: JobSummary | None) -> Job:

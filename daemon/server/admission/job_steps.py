@@ -20,7 +20,7 @@ from daemon.model.wording import many
 from daemon.server.places import marked, refusal
 from daemon.server.submission import Submission
 from daemon.state.apply.jobs import changed_kind
-from daemon.state.job_versions import repeated, same_spec, with_current_counts
+from daemon.state.job_versions import kept_count, repeated, same_spec, with_current_counts
 from daemon.state.kept_work import completed, kept
 
 _COMMIT_CHARS_MAX = 80
@@ -102,8 +102,10 @@ def preserve_counts(submission: Submission) -> Job:
     """Groups keep their present count if the request asks for it, or if an autoscaler sets it."""
     job, current, request = submission.job, submission.current, submission.request
     if current is not None and isinstance(request, JobRegisterRequest) and request.preserve_counts:
-        counts = {group.name: group.count for group in current.task_groups}
-        groups = (replace(group, count=counts.get(group.name, group.count)) for group in job.task_groups)
+        groups = (
+            replace(group, count=kept_count(group, current.group(group.name) or group))
+            for group in job.task_groups
+        )
         job = replace(job, task_groups=tuple(groups))
     return with_current_counts(job, current, set(request.uncounted))
 

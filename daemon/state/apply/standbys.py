@@ -25,7 +25,7 @@ def retire(draft: Draft, row: Database, volume: DynamicVolume) -> None:
     primary = Databases(draft.tables).volumes(row).get(row.store.primary)
     superseded = replace(
         volume,
-        name=f"{volume.name}.replaced-{volume.storage_id[:8]}",
+        name=f"{volume.name}.replaced-{volume.id[:8]}",
         copy_of=volume.name,
         superseded_by=primary.place if primary is not None else "a volume that is gone",
         is_standby=False,

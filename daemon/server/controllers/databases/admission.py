@@ -42,15 +42,31 @@ def excuse_missing_standbys(submission: Submission) -> Job:
     return replace(submission.job, excused_groups=tuple(sorted(excused)))
 
 
-def warn_of_ended_databases(submission: Submission) -> Iterator[str]:
+def _ended_databases(submission: Submission) -> Iterator[TaskGroup]:
+    """The groups that lose their `postgres` block."""
     assert submission.current is not None
     for before in submission.current.task_groups:
         group = submission.job.group(before.name)
         if before.postgres is not None and group is not None and group.postgres is None:
-            yield (
-                f'without `postgres`, "{group.name}" has no standby and its log is not archived; '
-                "it keeps the primary's data"
+            yield group
+
+
+def require_single_servers(submission: Submission) -> None:
+    """Raises: InvalidInput."""
+    for group in _ended_databases(submission):
+        if group.count > 1:
+            raise InvalidInput(
+                f'without `postgres`, the {group.count} instances of "{group.name}" would write to the same data and '
+                "destroy it; set its count to 1"
             )
+
+
+def warn_of_ended_databases(submission: Submission) -> Iterator[str]:
+    for group in _ended_databases(submission):
+        yield (
+            f'without `postgres`, "{group.name}" has no standby and its log is not archived; '
+            "it keeps the primary's data"
+        )
 
 
 def require_own_count(submission: Submission) -> None:

@@ -48,8 +48,13 @@ def new_standbys(state: State, job: Job) -> Iterator[tuple[TaskGroup, int]]:
     for group in job.task_groups:
         before = current.group(group.name) if current is not None else None
         had = before.postgres.standby if before is not None and before.postgres is not None else 0
-        if group.postgres is not None and group.postgres.standby > had and len(group.volumes) == 1:
-            yield group, group.postgres.standby - had
+        if group.postgres is not None and len(group.volumes) == 1:
+            # those that a lower number has left over serve again
+            left = sum(
+                each.is_standby for each in state.volumes.of_job(job) if each.name == group.database_volume
+            )
+            if (more := group.postgres.standby - max(had, left)) > 0:
+                yield group, more
 
 
 def standby_volume(

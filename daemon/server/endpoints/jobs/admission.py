@@ -141,6 +141,7 @@ ADMISSION_STEPS: tuple[Step, ...] = (
     Guard(volumes.require_data_after_update, (Purpose.REGISTER,), only=Feature.UPDATE),
     Guard(place_steps.require_limits_for_revert, (Purpose.REVERT,)),
     Guard(job_steps.require_scalable_count, (Purpose.SCALE,)),
+    Guard(databases.require_single_servers, (*_SUBMITTED, Purpose.REVERT), only=Feature.UPDATE),
     Guard(databases.require_own_count, (Purpose.SCALE,), only=Feature.DATABASE),
     Guard(place_steps.require_limits_for_growth, (Purpose.SCALE,)),
     Change(pins.pin_earlier_version, (Purpose.REVERT,)),

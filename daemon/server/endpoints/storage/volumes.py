@@ -284,6 +284,8 @@ class VolumeEndpoints(Endpoints):
         operation_id = volume.operation.id if volume.operation else ""
         parts = self._progress(operation_id, volume)
         copies = (each for each in state.volumes.all() if each.is_copy_of(volume) and each.superseded_by)
+        # a restore supersedes a database's standbys too, and gives its own copy's id to the data that it replaces
+        by_age = sorted(copies, key=lambda each: (each.modify_index, each.id == volume.storage_id))
         row = stored_repository(state, volume)
         return api.VolumeResponse(
             bound_jobs=tuple(state.volumes.bound_jobs(volume)),
@@ -294,7 +296,7 @@ class VolumeEndpoints(Endpoints):
                 for each in state.volumes.in_operation(operation_id)
                 if each != volume and not each.copy_of
             ),
-            superseded=tuple(each.name for each in sorted(copies, key=lambda each: each.modify_index)),
+            superseded=tuple(each.name for each in by_age),
             repository=replace(row, secret=None) if row else None,
             backup_problem=self._backup_problem(volume),
             backed_up_with=tuple(each.name for each in backed_up_together(state, volume)[1:]),

@@ -9,7 +9,7 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.model.base import encode
 from daemon.model.errors import Conflict
-from daemon.model.storage.database import LEASE_S, Acquire, Activity, Leave
+from daemon.model.storage.database import LEASE_S, Acquire, Activity, Describe, Leave, Member
 from daemon.model.storage.snapshots import Snapshot
 from daemon.model.storage.volume import Step
 from daemon.server.endpoints.storage.volume_data import VolumeDataEndpoints
@@ -215,3 +215,24 @@ async def test_the_volume_does_not_move_but_its_machine_can_be_removed(site, pai
 async def test_a_purge_deletes_the_volumes_of_all_instances(site, pair):
     plan = await site.cluster.call(api.VOLUME_PLAN_PURGE, id="shop")
     assert [row.why_kept for row in plan.volumes] == ["", ""]
+
+
+async def test_each_replaced_directory_keeps_a_volume_and_a_restore_names_the_primarys(site):
+    primary, standby = await started(site)
+    await site.cluster.call(api.VOLUME_BACKUP, id=DATA)
+    await perform(site)
+    directories = set()
+    for _ in range(3):
+        replaced = (await details(site)).storage_id
+        await site.cluster.call(api.VOLUME_RESTORE, id=DATA)
+        site.doing.clear()
+        await perform(site)
+        await site.cluster.settle(5)
+        named = (await site.cluster.call(api.VOLUME_GET, id=DATA)).superseded[-1]
+        assert (await details(site, named)).storage_id == replaced
+        primary, standby = await site.found()
+        await site.fail_over(primary, standby)
+        await site.ask(primary, Describe(member=Member(activity=Activity.DIVERGED)))
+        directories |= {volume.storage_id for volume in site.state.volumes.all()}
+        await site.cluster.settle(5)
+        assert directories <= {volume.storage_id for volume in site.state.volumes.all()}

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict, InvalidInput, NotFound
@@ -355,3 +356,28 @@ async def test_the_status_tells_a_dead_machine_from_a_standby_that_starts_or_has
 async def test_a_plan_says_what_ends_with_the_line(site, pair):
     warnings = (await site.cluster.plan(db(""))).warnings
     assert any("has no standby and its log is not archived" in each for each in warnings)
+
+
+COUNTS = {"": 1, "postgres: {standby: 0}": 1, "postgres: {standby: 1}": 2, "postgres: {standby: 2}": 3}
+
+
+@pytest.mark.parametrize("how", ["rollback", "preserve_counts", "uncounted"])
+@pytest.mark.parametrize(("earlier", "later"), [(0, 2), (2, 0), (1, 2), (3, 2)])
+async def test_the_count_of_a_database_is_never_kept_as_if_it_had_been_scaled(site, earlier, later, how):
+    settings, later_settings = list(COUNTS)[earlier], list(COUNTS)[later]
+    for each in (settings, later_settings):
+        await site.cluster.deploy(db(each))
+    if how == "rollback":
+        await site.cluster.call(api.JOB_REVERT, job_id="shop", job_version=0, preserve_counts=True)
+    else:
+        job, _ = site.cluster.converted(db(settings))
+        wish = {"uncounted": ("db",)} if how == "uncounted" else {"preserve_counts": True}
+        await site.cluster.call(api.JOB_REGISTER, job=job, **wish)
+    assert site.state.job("default", "shop").group("db").count == COUNTS[settings]
+
+
+async def test_two_plain_servers_never_follow_a_database_on_its_volume(site, pair):
+    job = site.state.job("default", "shop")
+    edited = replace(job, task_groups=(replace(job.group("db"), postgres=None),))
+    with pytest.raises(InvalidInput, match="set its count to 1"):
+        await site.cluster.call(api.JOB_REGISTER, job=edited)
