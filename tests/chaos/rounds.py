@@ -92,7 +92,7 @@ RECIPES = {
     **_actions(_EVERYTHING, shipping.first_deploy, shipping.ship, shipping.ship_and_lose, shipping.week),
     **_actions(_EVERYTHING, spreading.spread, home.behind_nat, self_hosting.self_hosting, batch.batch),
     **_actions(_EVERYTHING, busy_app.busy_app, database_recipe.standby_recipe, s3_uploads.s3_uploads),
-    **_actions(_EVERYTHING, database_backups.standby_backups),
+    **_actions(_EVERYTHING, database_backups.standby_backups, standbys.standby_rollback),
     # last, because a spare machine would lack the new installation
     **_actions(_EVERYTHING, upgrading.upgrade),
 }

@@ -303,6 +303,28 @@ def standby_round(kinds: Sequence[str], cluster: Cluster) -> None:
         print(f"  all {len(orders.ledger.commits)} acknowledged commits are there")
 
 
+def standby_rollback(cluster: Cluster) -> None:
+    """Undo the release that has added the line, and the one that has removed it."""
+    with with_orders(cluster) as orders:
+        for file in (cluster.share / JOB).iterdir():
+            orders.laptop.write(f"{JOB}/{file.name}", file.read_bytes())
+        orders.deploy("-f compose.yaml")
+        orders.ledger.create_table()
+        with orders.ledger:
+            orders.deploy()
+            orders.laptop.shell(f"encamp rollback {JOB} 2>&1")
+            allocs = cluster.read(f"job allocs {JOB}")
+            if [each["TaskGroup"] for each in allocs if each["ClientStatus"] == "running"].count("db") != 1:
+                raise Failure(f"after the rollback, there is not exactly one server: {allocs}")
+            orders.deploy()
+            orders.deploy("-f compose.yaml")
+            orders.laptop.shell(f"encamp rollback {JOB} 2>&1")
+            orders.await_standby()
+            orders.await_all_clerks()
+        orders.ledger.judge()
+        print(f"  all {len(orders.ledger.commits)} acknowledged commits are there")
+
+
 def _meet(orders: Orders, kind: str) -> None:
     cluster, ledger = orders.cluster, orders.ledger
     primary, standby = orders.await_standby()
