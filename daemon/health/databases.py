@@ -41,6 +41,10 @@ def verdict_of(state: State, row: Database) -> Verdict:
     logs = f"`encamp logs {target}` shows why"
     if not store.system_id:
         return Verdict(False, False, f"The database has not started with its standby setting yet; {logs}.")
+    if not store.is_writable and (job := state.job(row.namespace, row.job_id)) is not None and job.stop:
+        return Verdict(
+            False, False, f"Its job is stopped; `encamp job start {shlex.quote(job.id)}` starts it."
+        )
     if not store.is_writable:
         return Verdict(False, False, _without_primary(row, names, target))
     if successors := store.successors:

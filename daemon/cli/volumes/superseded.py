@@ -17,7 +17,7 @@ def delete_superseded(session: Session, name: str, job: str, *, force: bool, yes
         raise InvalidInput("-superseded needs one namespace; select it with -namespace")
     pages = session.pages(VOLUME_SUMMARIES, allow_stale=False)
     summaries = [summary for page in pages for summary in page.summaries if summary.volume.state != DELETING]
-    current = [summary for summary in summaries if not summary.volume.copy_of]
+    current = [each for each in summaries if not (each.volume.copy_of or each.volume.is_standby)]
     chosen = [
         summary for summary in current if name in ("", summary.volume.name) and job in ("", *summary.jobs)
     ]

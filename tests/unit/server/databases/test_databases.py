@@ -1,11 +1,14 @@
 """What the servers do for a database with a standby, in virtual time. The test plays the nodes and Patroni."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.cli.terminal.console import Console
+from daemon.cli.volumes import superseded
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.monitoring.condition import Trial
 from daemon.model.networking.service import ServiceInstance
@@ -381,3 +384,22 @@ async def test_two_plain_servers_never_follow_a_database_on_its_volume(site, pai
     edited = replace(job, task_groups=(replace(job.group("db"), postgres=None),))
     with pytest.raises(InvalidInput, match="set its count to 1"):
         await site.cluster.call(api.JOB_REGISTER, job=edited)
+
+
+async def test_the_status_of_a_stopped_database_suggests_no_promotion(site, pair):
+    site.doing.clear()
+    await site.cluster.call(api.JOB_DEREGISTER, id="shop")
+    await asyncio.sleep(LEASE_S + 2)
+    assert "`encamp job start shop`" in (await site.status()).verdict
+
+
+async def test_a_standby_does_not_keep_superseded_data_from_being_cleared(site, pair, capsys, monkeypatch):
+    await site.fail_over(*pair)
+    await site.ask(pair[0], Describe(member=Member(activity=Activity.DIVERGED)))
+    await site.cluster.settle(3)
+    page = await site.cluster.call(api.VOLUME_SUMMARIES)
+    session = Mock(pages=lambda *_, **__: [page], console=Console())
+    monkeypatch.setattr(superseded, "_delete", Mock())
+    superseded.delete_superseded(session, "", "shop", force=False, yes=True)
+    [kept] = (each.volume for each in page.summaries if each.volume.superseded_by)
+    assert f'delete "{kept.name}"' in capsys.readouterr().out
