@@ -26,14 +26,14 @@ services:
   db:
     image: %(image)s
     restart: always
-    environment: {POSTGRES_PASSWORD: "of %(name)s", POSTGRES_INITDB_ARGS: --wal-segsize=1}
+    environment: {POSTGRES_PASSWORD: "%(password)s", POSTGRES_INITDB_ARGS: --wal-segsize=1}
     volumes: ["data:%(path)s"]
     x-encamp: {%(block)s}
   clerk:
     image: %(image)s
     restart: always
     init: true
-    environment: {PGHOST: db, PGUSER: postgres, PGPASSWORD: "of %(name)s"}
+    environment: {PGHOST: db, PGUSER: postgres, PGPASSWORD: "%(password)s"}
     command: [sh, -c, "while sleep 0.2; do psql -qc 'INSERT INTO orders DEFAULT VALUES'; done"]
     volumes: ["files:%(path)s"]
 volumes: {data: {}, files: {}}
@@ -55,8 +55,10 @@ class Shop:
         target = f'name = "nas"\nrepository = "{folder}/backups"\nlocal = true\nverify_data = false'
         agent.run("backup-target", "apply", agent.job(target))
 
-    def deploy(self, block="postgres: {standby: 0}"):
-        self._file.write_text(PROJECT % (self._values | {"block": block}))
+    def deploy(self, block="postgres: {standby: 0}", password=""):
+        self._file.write_text(
+            PROJECT % (self._values | {"block": block, "password": password or f"of {self._name}"})
+        )
         self.agent.run("job", "run", "-detach", str(self._file), limit_s=240)
 
     def await_primary(self):
@@ -141,6 +143,10 @@ def test_a_dropped_table_returns_and_a_copy_has_its_own_password(agent, private_
     shop.sql("CREATE TABLE later AS SELECT 1")
     last = shop.sql("SELECT now()")
     shop.archive()
+    # the restored data has the old one
+    started = shop.sql("SELECT pg_postmaster_start_time()")
+    shop.deploy(password="a newer one")
+    shop.sql(f"SELECT 1 / (pg_postmaster_start_time() > '{started}')::int")
     restore(moment)
     assert shop.sql("SELECT note FROM notes") == "after the base backup" and shop.orders()
     assert shop.sql("SELECT to_regclass('later') IS NULL") == "t"
