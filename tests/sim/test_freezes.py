@@ -88,6 +88,7 @@ async def test_a_spread_project_is_read_at_one_moment(user, fault, struck):
         await fault(user, node)
     if (await until_step(user, None)).error:
         assert fault is not leave_alone
+        await asyncio.sleep(10)  # the node may count as down
         await user.operate(api.VOLUME_BACKUP, api.VolumeBackupRequest(id=VOLUMES[0]))
 
     data = user.observer.world.volume_data
