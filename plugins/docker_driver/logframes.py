@@ -27,6 +27,8 @@ MESSAGE_BYTES: Final = 16_384
 MAX_FRAME_BYTES: Final = 2**20
 #: Podman rounds `since`, and leaves out the messages of exactly that time, some of which may be new.
 _OVERLAP_NS: Final = 1_000
+#: how much later than a message of the other stream the engine may store one with an earlier time.
+_DISORDER_NS: Final = 10**9
 #: with a terminal, the engine's own errors are lines without a time.
 _COMPLAINT: Final = b"Error grabbing logs: "
 _STAMP: Final = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d) ")
@@ -43,12 +45,17 @@ class Message(msgspec.Struct, frozen=True, gc=False):
     stamp: str
     data: bytes
 
+    def is_before(self, position: Position) -> bool:
+        return bool(self.stamp) and stamp_to_ns(self.stamp) <= position.since_ns()
+
 
 class Seen(msgspec.Struct, frozen=True):
     """How far one stream is written: the last time, and the number of messages with that time."""
 
     stamp: str = ""
     count: int = 0
+    #: the last message has ended its line. Otherwise the next piece has the same time, however late it comes.
+    is_whole: bool = False
 
 
 class Position(msgspec.Struct, frozen=True):
@@ -59,12 +66,21 @@ class Position(msgspec.Struct, frozen=True):
 
     def since(self) -> str:
         """The engine's `since` for a resumed stream: `SECONDS.NANOSECONDS`, empty for the beginning."""
-        stamps = [seen.stamp for seen in (self.stdout, self.stderr) if seen.stamp]
-        if not stamps:
-            return ""
-        position_ns = int(stamp_to_unix(min(stamps)).replace(".", ""))
-        seconds, fraction_ns = divmod(position_ns - _OVERLAP_NS, 10**9)
-        return f"{seconds}.{fraction_ns:09d}"
+        seconds, fraction_ns = divmod(self.since_ns(), 10**9)
+        return f"{seconds}.{fraction_ns:09d}" if seconds else ""
+
+    def since_ns(self) -> int:
+        """Nothing earlier is new; 0: all is. A stream that has been quiet for long does not hold it back."""
+        streams = [seen for seen in (self.stdout, self.stderr) if seen.stamp]
+        if not streams:
+            return 0
+        settled_ns = max(stamp_to_ns(seen.stamp) for seen in streams) - _DISORDER_NS
+        ends_ns = (max(stamp_to_ns(seen.stamp), settled_ns if seen.is_whole else 0) for seen in streams)
+        return min(ends_ns) - _OVERLAP_NS
+
+
+def stamp_to_ns(stamp: str) -> int:
+    return int(stamp_to_unix(stamp).replace(".", ""))
 
 
 def stamp_to_unix(stamp: str) -> str:
@@ -196,7 +212,7 @@ class Resume:
                 name, millisecond = message.stream, message.stamp[:23]
                 if millisecond and millisecond != noted[name]:
                     noted[name] = millisecond
-                    self.times[name].append((sizes[name], int(stamp_to_unix(message.stamp).replace(".", ""))))
+                    self.times[name].append((sizes[name], stamp_to_ns(message.stamp)))
                 fresh[name].append(message.data)
                 sizes[name] += len(message.data)
         self.position = Position(self._seen["stdout"], self._seen["stderr"])
@@ -214,5 +230,7 @@ class Resume:
             self._live[name] = True
         seen = self._seen[name]
         same = seen.stamp == message.stamp
-        self._seen[name] = Seen(message.stamp or seen.stamp, seen.count + 1 if same else 1)
+        self._seen[name] = Seen(
+            message.stamp or seen.stamp, seen.count + 1 if same else 1, message.data.endswith(b"\n")
+        )
         return True

@@ -286,6 +286,20 @@ async def test_a_burst_arrives_whole_with_default_settings(
     assert "missing" not in drivers.events.text()
 
 
+async def test_a_stream_that_was_quiet_beside_a_busy_one_loses_no_line(drivers, make_task, tmp_path):
+    logs = LogConfig(dir=str(tmp_path), max_file_size_mb=100)
+    lines = (
+        "for i in $(seq 0 11); do seq -w ${i}00001 ${i}01000 | sed s/$/$(printf %01000d 0)/; sleep 0.2; done"
+    )
+    task = make_task(f"echo first >&2; {lines}; echo last >&2; sleep 1000", logs=logs)
+    await drivers.make().start(task)
+    errors = tmp_path / "web.stderr.0"
+    await until(lambda: errors.exists() and errors.read_text() == "first\nlast\n")
+    await until(lambda: (tmp_path / "web.stdout.0").read_bytes().count(b"\n") >= 12_000)
+    numbers = [int(line[:-1000]) for line in (tmp_path / "web.stdout.0").read_text().splitlines()]
+    assert numbers == [100_000 * part + number for part in range(12) for number in range(1, 1001)]
+
+
 async def test_output_that_the_engine_has_thrown_away_is_an_event(
     drivers: Drivers, make_task: MakeTask, client: Any
 ) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -212,6 +213,20 @@ def test_output_survives_a_restart_of_the_agent_whole(play: Play, count: int) ->
         expected = b"".join(b"%d\n" % number for number in range(1000)) + (b"%0199d\n" % 7) * count
         await eventually(lambda: len(bench.log(task, "stdout")) >= len(expected), "all is there", 40.0)
         assert bench.log(task, "stdout") == expected
+        await bench.driver.destroy(task.id)
+
+    play(story)
+
+
+def test_bursts_of_any_size_arrive_whole_while_the_task_runs(play: Play) -> None:
+    ends = (1, 150, 500, 510, 4000, 4001)
+    bursts = (f"seq {before + 1} {end}; sleep 0.6" for before, end in itertools.pairwise((0, *ends)))
+
+    async def story(bench: Bench) -> None:
+        task = bench.task(shell(f"{'; '.join(bursts)}; sleep 1000"))
+        await bench.driver.start(task)
+        await eventually(lambda: bench.log(task, "stdout").endswith(b"4001\n"), "all is there", 40.0)
+        assert bench.log(task, "stdout") == b"".join(b"%d\n" % number for number in range(1, 4002))
         await bench.driver.destroy(task.id)
 
     play(story)

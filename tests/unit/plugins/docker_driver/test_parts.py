@@ -22,6 +22,7 @@ from plugins.docker_driver.logframes import (
     FrameError,
     FrameReader,
     LineReader,
+    Message,
     Position,
     Resume,
     Seen,
@@ -182,6 +183,20 @@ def test_times_for_the_engine() -> None:
     assert Position().since() == ""
     assert Position(Seen(stamp(5000), 1), Seen(stamp(3000), 1)).since().endswith(".000002000")
     assert Position(Seen(stamp(3), 1)).since().endswith(".999999003")
+
+
+@pytest.mark.parametrize(
+    ("first", "since"), [(b"ready\n", "3598.999999000"), (b"half a line", "59.999999000")]
+)
+def test_a_quiet_stream_makes_the_engine_repeat_nothing_unless_its_line_goes_on(first, since):
+    resume = Resume(Position())
+    resume.accept(
+        [
+            Message("stderr", "1970-01-01T00:01:00.000000000Z", first),
+            Message("stdout", "1970-01-01T01:00:00.000000000Z", b"later\n"),
+        ]
+    )
+    assert resume.position.since() == since
 
 
 def test_position_file(tmp_path: Path) -> None:
