@@ -1,4 +1,4 @@
-"""Finds the open connections to the routed ports of an allocation, so that its stop cuts no request.
+"""Reads an allocation's sockets: whether it listens, and its open connections, so that its stop cuts no request.
 
 Theory: the ingress nodes close an idle connection sooner than the default shutdown delay ends. So a connection that is
 still established after that delay carries a request. The kernel's table knows them all, whatever the driver is, and
@@ -7,7 +7,8 @@ whether or not a server or an ingress node can be asked.
 
 import asyncio
 import os
-from collections.abc import Collection, Mapping
+import re
+from collections.abc import Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import NamedTuple
@@ -16,8 +17,10 @@ from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.registrations import inner_port, port_in_task
 from plugins.driver import TaskHandle
 
-#: the state of a socket in /proc/net/tcp.
-_ESTABLISHED = "01"
+#: states of a socket in /proc/net/tcp.
+_ESTABLISHED, _LISTENING = "01", "0A"
+#: 127.0.0.0/8, the same in IPv6, and ::1. Each word has its lowest byte first.
+_LOOPBACK = re.compile(r"((0{16}FFFF0000)?.{6}7F|0{24}01000000):")
 
 
 class Listener(NamedTuple):
@@ -46,26 +49,36 @@ def routed_listeners(placed: Placed, handles: Mapping[str, TaskHandle]) -> list[
 
 async def has_connections(listeners: Collection[Listener]) -> bool:
     for listener in listeners:
-        # a namespace belongs to a thread, so each gets one that ends with it
-        thread = ThreadPoolExecutor(1, "connections")
-        try:
-            if await asyncio.wrap_future(thread.submit(_is_connected, listener)):
-                return True
-        finally:
-            thread.shutdown(wait=False)
+        port = f":{listener.port:04X}"
+        if any(address.endswith(port) for address in await _addresses(listener, _ESTABLISHED)):
+            return True
     return False
 
 
-def _is_connected(listener: Listener) -> bool:
+async def is_listening(namespace: str, pid: int) -> bool:
+    """Whether a port in that network is open to other machines. See `Listener`."""
+    return not all(map(_LOOPBACK.match, await _addresses(Listener(0, namespace, pid), _LISTENING)))
+
+
+async def _addresses(place: Listener, state: str) -> list[str]:
+    """The local ends of the sockets in this state, as the kernel writes them."""
+    # a namespace belongs to a thread, so each gets one that ends with it
+    thread = ThreadPoolExecutor(1, "connections")
+    try:
+        return await asyncio.wrap_future(thread.submit(lambda: list(_read_addresses(place, state))))
+    finally:
+        thread.shutdown(wait=False)
+
+
+def _read_addresses(place: Listener, wanted: str) -> Iterator[str]:
     # the namespace or the process may be gone, and the kernel may lack IPv6
     with suppress(OSError):
-        if listener.namespace:
-            with open(listener.namespace) as namespace:  # path: only the agent can write its directory
+        if place.namespace:
+            with open(place.namespace) as namespace:  # path: only the agent can write its directory
                 os.setns(namespace.fileno(), os.CLONE_NEWNET)
         for protocol in ("tcp", "tcp6"):
-            with open(f"/proc/{listener.pid or 'thread-self'}/net/{protocol}") as table:  # path: the kernel's
+            with open(f"/proc/{place.pid or 'thread-self'}/net/{protocol}") as table:  # path: the kernel's
                 for row in table:
                     _, local, _, state, _ = row.split(maxsplit=4)
-                    if state == _ESTABLISHED and local.endswith(f":{listener.port:04X}"):
-                        return True
-    return False
+                    if state == wanted:
+                        yield local

@@ -2,7 +2,8 @@
 
 Theory: checks must never delay the node's heartbeats, so they do not run in the agent's loop. The thread starts with
 the first check. Each check has a task, which goes on as long as its probe stays the same: an allocation that is updated
-in place keeps its checks. A check is first run after half its interval, so that a new allocation has time to start.
+in place keeps its checks. A failure counts only after half an interval, so that a new allocation has time to start.
+Until a check first passes, it is also tried between its intervals, where only a success counts.
 Only a script is started from the agent's loop, which owns the tasks.
 """
 
@@ -18,12 +19,14 @@ lazy from daemon.node.services.probe import run
 
 #: called in the agent's loop with the id of a check and its result.
 OnResult = Callable[[str, Result], None]
-#: runs a script check, in the agent's loop.
-RunScript = Callable[[Probe], Coroutine[None, None, Result]]
+#: runs a script check, in the agent's loop. It is told whether the try is an early one.
+RunScript = Callable[[Probe, bool], Coroutine[None, None, Result]]
 #: seconds until the thread has ended.
 _END_S = 5.0
-#: how often an eager check is tried, and for how long.
-_EAGER_EVERY_S, _EAGER_SCRIPT_EVERY_S, _EAGER_FOR_S = 0.1, 0.7, 60.0
+#: the pause before an early try is this part of the time since the start, so a slow program is not tried in vain.
+_EARLY_SHARE = 0.15
+#: its least length. A script costs a process, and with Docker 50 ms of CPU time.
+_EARLY_S, _EARLY_SCRIPT_S = 0.05, 0.2
 #: what applications respond to a `Host` header that they do not know.
 _UNKNOWN_HOST = (400, 403, 404, 421)
 
@@ -90,16 +93,17 @@ class Prober:
         assert self._agent_loop is not None
         now_s = asyncio.get_running_loop().time
         starting_s = probe.start_period_s
-        eager_until_s = now_s() + _EAGER_FOR_S if probe.is_eager else 0.0
+        began_s, has_passed = now_s(), False
         due_s = now_s() + (probe.start_interval_s or probe.interval_s) / 2
-        eager_s = _EAGER_SCRIPT_EVERY_S if probe.type == "script" else _EAGER_EVERY_S
+        least_s = _EARLY_SCRIPT_S if probe.type == "script" else _EARLY_S
         while True:
-            is_early = now_s() + eager_s < min(due_s, eager_until_s)
-            await asyncio.sleep(eager_s if is_early else due_s - now_s())
-            result = await self._run(probe, run_script)
+            early_s = max(least_s, _EARLY_SHARE * (now_s() - began_s))
+            is_early = not has_passed and now_s() + early_s < due_s
+            await asyncio.sleep(early_s if is_early else due_s - now_s())
+            result = await self._run(probe, run_script, is_early)
             if probe.route_host and result.code in _UNKNOWN_HOST:
                 named = replace(probe, header=(*probe.header, ("Host", probe.route_host)), route_host="")
-                second = await self._run(named, run_script)
+                second = await self._run(named, run_script, is_early)
                 if second.code and second.code not in _UNKNOWN_HOST:
                     probe, result = named, second
             if is_early and not result.good:
@@ -110,15 +114,15 @@ class Prober:
                 return  # the agent's loop is closed
             starting_s -= probe.start_interval_s
             if result.good:
-                starting_s = eager_until_s = 0.0
+                starting_s, has_passed = 0.0, True
             due_s = now_s() + (probe.start_interval_s if starting_s > 0 else probe.interval_s)
 
-    async def _run(self, probe: Probe, run_script: RunScript) -> Result:
+    async def _run(self, probe: Probe, run_script: RunScript, is_early: bool) -> Result:
         assert self._agent_loop is not None
         try:
             if probe.type == "script":
                 return await asyncio.wrap_future(
-                    asyncio.run_coroutine_threadsafe(run_script(probe), self._agent_loop)
+                    asyncio.run_coroutine_threadsafe(run_script(probe, is_early), self._agent_loop)
                 )
             return await run(probe)
         except Exception as error:

@@ -15,8 +15,6 @@ class Probe(msgspec.Struct, frozen=True, kw_only=True):
     timeout_s: float
     start_period_s: float = 0.0
     start_interval_s: float = 0.0
-    #: until it first passes, it is also tried between its intervals, where only a success counts.
-    is_eager: bool = False
     protocol: str = "http"
     method: str = "GET"
     path: str = "/"

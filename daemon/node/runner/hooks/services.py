@@ -23,8 +23,8 @@ from daemon.node.runner.records import AllocPhase
 from daemon.node.runner.specs import AllocSpec, Role
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import CheckChange, Checks
-from daemon.node.services.connections import Listener, routed_listeners
-from daemon.node.services.probes import Result
+from daemon.node.services.connections import Listener, is_listening, routed_listeners
+from daemon.node.services.probes import Probe, Result
 from daemon.node.services.registrations import (
     Registration,
     ServiceCheck,
@@ -54,14 +54,12 @@ class ServiceHook:
         find_task: FindTask,
         expand: Expand,
     ) -> None:
-        self._run_script = partial(run_script, find_task, expand)
+        self._script = partial(run_script, find_task, expand)
         self._core = core
         self._deps = deps
         self._post = post
         # what passed before a reboot says nothing about the tasks that start after it
         self.checks = Checks({} if deps.rebooted else core.record.checks)
-        #: its clients have been waiting since the machine went down.
-        self._has_rebooted = deps.rebooted and core.record.started
         self._placed: Placed | None = None
         self._rendered: Mapping[str, Mapping[str, str]] = {}
         self._registrations: tuple[Registration, ...] = ()
@@ -193,25 +191,27 @@ class ServiceHook:
         self.checks.set_checks(
             checks, self._deps.now_ns(), still_listed(self._instances, self._registrations)
         )
-        self._deps.prober.set_checks(
-            self._core.spec.alloc_id,
-            {id_: replace(check.probe, is_eager=self._is_awaited) for id_, check in wanted.items()},
-            self._on_result,
-            self._run_script,
-        )
+        probes = {id_: check.probe for id_, check in wanted.items()}
+        self._deps.prober.set_checks(self._core.spec.alloc_id, probes, self._on_result, self._run_script)
         self._report()
 
-    @property
-    def _is_awaited(self) -> bool:
-        """Whether clients wait for its checks to pass: after a reboot, or as a route's only instance returns."""
-        if self._has_rebooted:
-            return True
-        condition = self._core.record.condition
+    async def _run_script(self, probe: Probe, is_early: bool) -> Result:
+        if is_early and await self._may_be_setting_up(probe.task):
+            return Result(good=False)
+        return await self._script(probe)
+
+    async def _may_be_setting_up(self, task_name: str) -> bool:
+        """The images of databases fill a new volume through a server that passes their checks, but has no open port."""
         placed = self._placed
-        if placed is None or not placed.group.routed or self._core.spec.shares_routes:
+        task = placed.group.task(task_name) if placed is not None else None
+        if placed is None or task is None:
             return False
-        is_restarted = condition is not None and condition.stop is not None
-        return is_restarted or bool(placed.alloc.previous_allocation and not placed.alloc.overlaps)
+        if not (task.image_pin.volumes if task.image_pin is not None else task.volume_mounts):
+            return False
+        if placed.network is not None:
+            return not await is_listening(placed.network.namespace, 0)
+        handle = self._core.tasks[task_name].record.handle
+        return not await is_listening("", handle.pid if handle is not None else 0)
 
     def _on_result(self, check_id: str, result: Result) -> None:
         """Record the result of a check, and restart tasks if `check_restart` says so."""

@@ -237,7 +237,7 @@ class DeploymentController(Controller):
     def _note_progress(self, deployment_id: str, index: int, *, is_last: bool = False) -> None:
         """Schedule an evaluation for newly healthy allocations. One that is scheduled is not postponed.
 
-        `is_last`: no others can follow, so there is nothing to wait for.
+        `is_last`: no others can follow before the evaluation, so there is nothing to wait for.
         """
         now = self._context.clock.mono_s()
         if is_last:
@@ -428,4 +428,4 @@ def _healthy_count(row: Deployment) -> int:
 
 
 def _are_all_healthy(row: Deployment) -> bool:
-    return all(group.healthy_allocs >= group.desired_total for group in row.task_groups.values())
+    return all(group.healthy_allocs >= group.placed_allocs for group in row.task_groups.values())

@@ -4,7 +4,6 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
 
 from daemon.model.networking.service import Check, CheckRestart, Health
 from daemon.model.policies import SECOND
@@ -149,7 +148,7 @@ async def test_a_switch_of_protocols_ends_the_check(request_, reply, code):
 
 
 async def test_a_check_that_raises_fails_and_runs_again():
-    async def script(_):
+    async def script(*_):
         raise RuntimeError("unforeseen")
 
     results, running = asyncio.Queue(), prober.Prober()
@@ -168,25 +167,19 @@ def test_a_check_that_does_not_verify_leaves_the_others_alone():
     assert not loose.check_hostname and strict.check_hostname and strict.verify_mode.name == "CERT_REQUIRED"
 
 
-@pytest.mark.parametrize(
-    ("is_eager", "expected"),
-    [
-        (False, [(1, False), (3, True), (5, True)]),
-        (True, [(1, False), (1.6, True), (3.6, True), (5.6, True)]),
-    ],
-)
-async def test_a_check_runs_after_half_its_interval_and_an_eager_one_only_passes_sooner(
-    monkeypatch, is_eager, expected
+@pytest.mark.parametrize(("ready_s", "failures"), [(0, []), (1.55, [1]), (4, [1, 3])])
+async def test_a_check_passes_soon_after_the_start_and_fails_only_at_its_intervals(
+    monkeypatch, ready_s, failures
 ):
     waits, results = [], []
 
     async def sleep(seconds):
         waits.append(seconds)
-        if sum(waits) > 6:
+        if sum(waits) > 7:
             raise asyncio.CancelledError
 
     async def run(_probe):
-        return Result(good=sum(waits) > 1.55)
+        return Result(good=sum(waits) > ready_s)
 
     loop = SimpleNamespace(time=lambda: sum(waits), call_soon_threadsafe=lambda call, *given: call(*given))
     made = prober.Prober()
@@ -196,11 +189,13 @@ async def test_a_check_runs_after_half_its_interval_and_an_eager_one_only_passes
     with pytest.raises(asyncio.CancelledError):
         await made._repeat(
             "a",
-            replace(PROBE, is_eager=is_eager),
-            lambda _, result: results.append((round(sum(waits), 1), result.good)),
+            PROBE,
+            lambda _, result: results.append((round(sum(waits), 6), result.good)),
             None,
         )
-    assert results == expected
+    assert [at for at, is_good in results if not is_good] == failures
+    first, second, *_ = (at for at, is_good in results if is_good)
+    assert first <= max(0.05, 1.15 * ready_s) and second - first == pytest.approx(2)
 
 
 def test_an_edited_check_of_a_listed_instance_keeps_it_listed_and_holds_up_the_deployment():

@@ -197,8 +197,8 @@ async def test_a_good_allocation_is_healthy_after_its_first_check_and_the_minimu
     async with placed(tmp_path, job, port=web.port, deployment_id="d") as (server, _agent, alloc):
         health = await until(lambda: (h := server.allocs[alloc].deployment_status) and h.healthy and h)
         started_ns = server.allocs[alloc].task_states["web"].started_at_ns
-        # half an interval until the check is first made, then the minimum, and no round more than that
-        assert 8 * SECOND // 10 <= health.timestamp_ns - started_ns + SECOND // 20 <= 3 * SECOND
+        # the first check, then the minimum, and no round more than that
+        assert 6 * SECOND // 10 <= health.timestamp_ns - started_ns <= 3 * SECOND
 
 
 @pytest.mark.parametrize("rules", ["ignore", "task_states"])
