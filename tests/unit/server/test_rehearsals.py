@@ -12,10 +12,11 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import COMPOSE_META, Action, VolumeRequest
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.monitoring.condition import Cause, Condition, Phase
+from daemon.model.monitoring.condition import Cause, Condition, Phase, Trial
 from daemon.model.networking.route import Route
 from daemon.model.networking.service import Service
 from daemon.model.node import DriverInfo, HostVolume, NodeNetwork
+from daemon.model.policies import UpdateStrategy
 from daemon.model.releases.enclosure import Enclosure, TaskValues
 from daemon.model.releases.rehearsal import REHEARSALS_KEPT, Result, Stage
 from daemon.model.resources import DeviceRequest, Network, Port, Resources
@@ -251,6 +252,18 @@ async def test_a_failure_has_its_reason_and_leaves_nothing(theatre, size_bytes, 
     rehearsal = await theatre.play(**script)
     assert rehearsal.result is Result.FAILED and reason in rehearsal.reason
     assert theatre.inventory() == before and "job/default/shop/rehearsal" not in await theatre.alerts()
+
+
+async def test_a_check_without_retries_left_fails_it_at_once(theatre):
+    await theatre.deploy(shop(group={"update": UpdateStrategy(probation_ns=120 * 10**9)}))
+    await theatre.rehearse()
+    await theatre.play(Stage.STARTING, condition=STARTING, is_healthy=None)
+    await theatre.settle()
+    deployment = theatre.state.latest_deployment("default", theatre.copy.id)
+    trial = Trial(deployment_id=deployment.id, failed_check="check health fails: no table")
+    rehearsal = await theatre.play(condition=replace(STARTING, trial=trial), is_healthy=None)
+    assert rehearsal.result is Result.FAILED and "no table" in rehearsal.reason
+    assert rehearsal.ended_ns - rehearsal.restored_ns < 30 * 10**9
 
 
 async def test_a_new_leader_finishes_it(theatre, kit):

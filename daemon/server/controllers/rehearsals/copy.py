@@ -155,6 +155,7 @@ def _group(group: TaskGroup, copy_id: str) -> TaskGroup:
         healthy_deadline_ns=rules.healthy_deadline_ns,
         progress_deadline_ns=rules.progress_deadline_ns,
         has_written_deadline=rules.has_written_deadline,
+        probation_ns=rules.probation_ns,
     )
     return TaskGroup(
         name=group.name,
