@@ -70,7 +70,7 @@ def read_parts(files: Iterable[File]) -> list[Part]:
     """Reads every file once. Raises: FolderError, OSError."""
     entries = _entries(files)
     target_bytes = _BLOCK
-    while len(groups := _cut(entries, target_bytes)) > _PARTS_MAX:
+    while (groups := _cut(entries, target_bytes)) is None:
         target_bytes *= 2
     return list(map(_part_of, groups))
 
@@ -140,8 +140,8 @@ def _check_links(links: dict[tuple[str, ...], str]) -> None:
             )
 
 
-def _cut(entries: Sequence[Entry], target_bytes: int) -> list[list[Span]]:
-    """Parts of about this size, or of one file. Pure."""
+def _cut(entries: Sequence[Entry], target_bytes: int) -> list[list[Span]] | None:
+    """Parts of about this size, or of one file; None: they are too many. Pure."""
     groups: list[list[Span]] = [[]]
     for entry in entries:
         groups[-1].append(entry.header)
@@ -152,6 +152,8 @@ def _cut(entries: Sequence[Entry], target_bytes: int) -> list[list[Span]]:
             groups[-1] += [entry.content, bytes(-size % _BLOCK)]
         if crc32(os.fsencode(entry.name)) % target_bytes < _BLOCK + size:
             groups.append([])
+        if len(groups) > _PARTS_MAX:
+            return None
     end_marker = bytes(2 * _BLOCK)
     groups[-1].append(end_marker)
     return groups
@@ -174,12 +176,14 @@ def _bytes_of(spans: Sequence[Span]) -> Iterator[bytes]:
             continue
         # a link or a pipe may have taken the place of the file since it was listed
         descriptor = os.open(span.path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-        with open(descriptor, "rb", buffering=0) as file:
+        try:
             # what was appended since is left out, as the file may be a log of this very command
             left_bytes = span.size
-            while content := file.read(min(_READ_BYTES, left_bytes)):
+            while left_bytes and (content := os.read(descriptor, min(_READ_BYTES, left_bytes))):
                 left_bytes -= len(content)
                 yield content
+        finally:
+            os.close(descriptor)
         if left_bytes:
             raise FolderError(f"{span.path!r} has changed while it was read; run the command again")
 

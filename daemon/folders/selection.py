@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import PurePath
 
 from . import FolderError
-from .env_files import is_private
+from .env_files import has_env_name, is_private
 from .links import DEPTH_MAX
 from .parts import File
 from .python_locks import require_usable_lock
@@ -114,7 +114,7 @@ class _Selection:
             is_meant = (
                 names in self._ways or _is_below(names, self._output) or not self._inputs.isdisjoint(outer)
             )
-            if not is_meant and not any(map(self._is_local, outer)):
+            if not is_meant and not any(_is_local(self._path(each), each[-1]) for each in outer):
                 paths.append("/".join(names))
         return paths
 
@@ -124,38 +124,45 @@ class _Selection:
         """`is_wanted`: not only the way to inputs is. `is_input`: the folder is an input, or inside of one."""
         if len(above) == DEPTH_MAX:
             raise FolderError(f"it has more than {DEPTH_MAX} levels of directories")
-        listed = sorted(os.listdir(self._path(above)), key=os.fsencode)
+        folder = os.path.join(os.path.realpath(self._path(above)), "")
+        listed = sorted(os.listdir(folder), key=os.fsencode)
         if is_wanted and not is_input and (not above or ".git" in listed):
             ignored = ignored | {(*above, *names) for names in _ignored_by_git(self._path(above))}
         for name in listed:
-            names = (*above, name)
+            names, path = (*above, name), folder + name
             is_inner_input = is_input or names in self._inputs
+            is_way = names in self._ways
             wanted = is_inner_input or (is_wanted and names not in ignored)
-            if names == self._output or name == ".git":
+            if names == self._output or name == ".git" or not (is_way or wanted):
                 continue
-            if names not in self._ways and (not wanted or self._is_local(names)):
+            facts = os.lstat(path)
+            if not is_way and _is_local(path, name, may_be_folder=not stat.S_ISREG(facts.st_mode)):
                 continue
-            facts = self._facts(names, follows_links=is_input or names in self._ways)
+            if stat.S_ISLNK(facts.st_mode) and (is_input or is_way):
+                facts, path = self._target_facts(names), os.path.realpath(path)
             is_folder = stat.S_ISDIR(facts.st_mode)
             # the task runs as another user than the files' owner
             mode = 0o755 if is_folder or facts.st_mode & 0o100 else 0o644
-            path = self._path(names) if stat.S_ISLNK(facts.st_mode) else os.path.realpath(self._path(names))
             yield File(names, path, facts, mode)
             if is_folder:
                 yield from self.walk(names, ignored, is_wanted=wanted, is_input=is_inner_input)
 
-    def _facts(self, names: Names, *, follows_links: bool) -> os.stat_result:
+    def _target_facts(self, names: Names) -> os.stat_result:
         try:
-            return os.stat(self._path(names), follow_symlinks=follows_links)
+            return os.stat(self._path(names))
         except FileNotFoundError:
             raise FolderError(f"the input {'/'.join(names)!r} is a link to nothing") from None
 
-    def _is_local(self, names: Names) -> bool:
-        """Whether it has secrets, or works only on this machine."""
-        name = names[-1]
-        if name in (".env", "__pycache__") or name.startswith(".env.") or is_private(self._path(names)):
-            return True
-        return os.path.exists(os.path.join(self._path(names), "pyvenv.cfg"))
+
+def _is_local(path: str, name: str, *, may_be_folder: bool = True) -> bool:
+    """Whether it has secrets, or works only on this machine."""
+    if (
+        name in (".env", "__pycache__")
+        or name.startswith(".env.")
+        or (has_env_name(name) and is_private(path))
+    ):
+        return True
+    return may_be_folder and os.path.exists(os.path.join(path, "pyvenv.cfg"))
 
 
 def _ignored_by_git(folder: str) -> set[Names]:
