@@ -21,7 +21,7 @@ from ._folders import FolderError
 from ._folders.parts import File, artifact_files
 from ._folders.selection import matching_files, project_files
 from ._folders.text import NotText, read_text
-from .connection import PATIENCE_S, Connection, Scope
+from .connection import PATIENCE_S, Connection, Scope, at_once
 from .errors import EncampError, InvalidInput, JobFailed, NotFound, WaitTimeout
 from .model import Job, Status
 from .outcomes import Outcome
@@ -260,8 +260,7 @@ class Client:
             progress = self._progress(job, results_query | {"failures": is_last}, patience_s)
             if receiver is not None:
                 results_query["results_after"] = progress["Cursor"]
-                for result in progress["Results"] or ():
-                    receiver.receive(result, patience_s)
+                receiver.receive(progress["Results"] or (), patience_s)
             has_ended = progress["IsOver"] or time.monotonic() >= until
             if has_ended and is_last:
                 if receiver is None and progress["Output"] and progress["Succeeded"]:
@@ -326,12 +325,8 @@ class Client:
         newest = {(alloc["TaskGroup"], _number_of(alloc)): alloc for alloc in allocs}
         chosen = [alloc for _, alloc in sorted(newest.items()) if number in (None, _number_of(alloc))]
         stream = "stderr" if stderr else "stdout"
-        texts = [
-            self._log(job, alloc["ID"], task, stream)
-            for alloc in chosen
-            for task in sorted(alloc["TaskStates"] or ())
-        ]
-        return "".join(texts)
+        tasks = [(alloc["ID"], task) for alloc in chosen for task in sorted(alloc["TaskStates"] or ())]
+        return "".join(at_once(lambda task: self._log(job, *task, stream), tasks))
 
     def _log(self, job: Job, alloc_id: str, task: str, stream: str) -> str:
         path = f"/v1/client/fs/logs/{alloc_id}"

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, NamedTuple, TypeVar
 
 import httpx
 
@@ -14,6 +16,7 @@ from .settings import Settings
 PATIENCE_S = 10.0
 _TIMEOUT = httpx.Timeout(60.0, connect=3.0)
 _AGAIN_S = 0.5
+_AT_ONCE = 40
 _BY_STATUS = {
     400: InvalidInput,
     401: PermissionDenied,
@@ -26,12 +29,24 @@ _BY_STATUS = {
 _PASSING_STATUSES = (429, 502, 503, 504)
 _PASSING_CAUSES = ("unavailable", "not_leader", "deadline", "peer_fault")
 
+_T = TypeVar("_T")
+_R = TypeVar("_R")
+
 
 class Scope(NamedTuple):
     """Where a request applies. `region`: "" is that of the server."""
 
     namespace: str
     region: str
+
+
+def at_once(ask: Callable[[_T], _R], subjects: Iterable[_T]) -> list[_R]:
+    """Like `map`, for small requests, whose time is mostly that of the way."""
+    threads = ThreadPoolExecutor(_AT_ONCE, "encamp")
+    try:
+        return list(threads.map(ask, subjects))
+    finally:
+        threads.shutdown(wait=False, cancel_futures=True)
 
 
 class _NotSent(Unavailable):
@@ -46,7 +61,11 @@ class Connection:
         self._extensions = {"sni_hostname": server_name} if server_name else {}
         # like the command, it uses no proxy of the environment
         self._http = httpx.Client(
-            verify=settings.ssl_context(), headers=settings.headers(), timeout=_TIMEOUT, trust_env=False
+            verify=settings.ssl_context(),
+            headers=settings.headers(),
+            timeout=_TIMEOUT,
+            trust_env=False,
+            limits=httpx.Limits(max_keepalive_connections=_AT_ONCE),
         )
 
     def close(self) -> None:

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import io
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 from ._folders import FolderError
 from ._folders.results import Origin, OutputFolder
-from .connection import Connection, Scope
+from .connection import Connection, Scope, at_once
 from .errors import EncampError, PermissionDenied, Unavailable
-from .transfers import download
+from .transfers import SMALL_BYTES, download
+
+_IN_MEMORY_MAX = 400
 
 
 class Receiver:
@@ -26,15 +30,34 @@ class Receiver:
         #: a sentence for each result that was not written.
         self.losses: list[str] = []
 
-    def receive(self, result: Mapping[str, Any], patience_s: float) -> None:
-        if result["AllocID"] in self._received:
-            return
-        self._received.add(result["AllocID"])
+    def receive(self, results: Sequence[Mapping[str, Any]], patience_s: float) -> None:
+        new = [result for result in results if result["AllocID"] not in self._received]
+        self._received.update(result["AllocID"] for result in new)
+        for start in range(0, len(new), _IN_MEMORY_MAX):
+            some = new[start : start + _IN_MEMORY_MAX]
+            for result, archive in zip(some, at_once(self._try_small, some), strict=True):
+                self._write(result, archive, patience_s)
+
+    def _try_small(self, result: Mapping[str, Any]) -> IO[bytes] | None:
+        """None: it is left to `_download`, which waits through an outage."""
+        with suppress(EncampError):
+            if result["SizeBytes"] <= SMALL_BYTES:
+                archive = io.BytesIO()
+                download(self._connection, self._scope, result, archive, 0)
+                return archive
+        return None
+
+    @contextmanager
+    def _download(self, result: Mapping[str, Any], patience_s: float) -> Iterator[IO[bytes]]:
+        # /tmp may be in memory, and the output folder needs the room anyway
+        self._path.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryFile(dir=self._path) as archive:
+            download(self._connection, self._scope, result, archive, patience_s)
+            yield archive
+
+    def _write(self, result: Mapping[str, Any], small: IO[bytes] | None, patience_s: float) -> None:
         try:
-            # /tmp may be in memory, and the output folder needs the room anyway
-            self._path.mkdir(parents=True, exist_ok=True)
-            with tempfile.TemporaryFile(dir=self._path) as archive:
-                download(self._connection, self._scope, result, archive, patience_s)
+            with small or self._download(result, patience_s) as archive:
                 self.folder.add(Origin(result["Number"], result["Input"]), archive)
         except (Unavailable, PermissionDenied):
             raise

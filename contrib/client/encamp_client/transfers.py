@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import IO, Any
 
 from ._folders.parts import File, Part, read_parts
-from .connection import Connection, Scope
+from .connection import Connection, Scope, at_once
 from .errors import EncampError
 
 _PIECE_BYTES = 1 << 20
+#: of larger things, one at a time fills a slow line.
+SMALL_BYTES = 64 << 10
 
 
 def upload(connection: Connection, scope: Scope, job_id: str, name: str, files: Iterable[File]) -> str:
@@ -29,10 +32,11 @@ def _store(connection: Connection, scope: Scope, job_id: str, name: str, parts: 
     blobs = [{"Digest": part.digest, "Size": part.size} for part in parts]
     survey = connection.request("PUT", "/v1/encamp/blobs", scope, json={"Blobs": blobs})
     present = set(survey.json()["Present"] or ())
-    for part in parts:
-        if part.digest not in present:
+    missing = {part.digest: part for part in parts if part.digest not in present}.values()
+    at_once(partial(_send, connection, scope), [part for part in missing if part.size <= SMALL_BYTES])
+    for part in missing:
+        if part.size > SMALL_BYTES:
             _send(connection, scope, part)
-            present.add(part.digest)
     manifest = {"Kind": "folder", "Name": name, "JobID": job_id, "Parts": blobs}
     return str(connection.request("PUT", "/v1/encamp/uploads", scope, json=manifest).json()["ID"])
 
