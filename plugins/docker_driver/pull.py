@@ -13,6 +13,7 @@ from plugins.docker_driver.engine import Engine
 from plugins.docker_driver.stream import EngineError, line_error
 from plugins.driver import DriverError
 from plugins.image_names import full_name, split_image
+from plugins.pace import Pace
 
 #: seconds between two progress events: people read them one by one.
 REPORT_EVERY_S: Final = 10.0
@@ -33,6 +34,9 @@ class Progress:
     def __init__(self) -> None:
         self._layers: dict[str, tuple[str, int, int]] = {}
         self.error = ""
+        #: by layer: the bytes that have arrived, and all of them.
+        self._downloads: dict[str, tuple[int, int]] = {}
+        self._pace = Pace()
 
     def feed(self, line: dict[str, Any]) -> bool:
         """Read one line of the stream. True when there was progress."""
@@ -46,6 +50,10 @@ class Progress:
         now = (status, int(sizes.get("current") or 0), int(sizes.get("total") or 0))
         moved = self._layers.get(layer) != now
         self._layers[layer] = now
+        if status == "Downloading":
+            self._downloads[layer] = now[1:]
+        elif layer in self._downloads:
+            self._downloads[layer] = (self._downloads[layer][1],) * 2
         return moved
 
     def summary(self) -> str:
@@ -57,6 +65,14 @@ class Progress:
             at, of = (sum(part) / MB for part in zip(*loading, strict=True))
             text += f", downloading {at:.1f} of {of:.1f} MB"
         return text
+
+    def time_left(self, now_s: float) -> str:
+        """For the downloads that have begun, to follow the summary; "": it is not known."""
+        downloads = self._downloads.values()
+        left_s = self._pace.seconds_left(
+            sum(at for at, _ in downloads), sum(of for _, of in downloads), now_s
+        )
+        return f", {left_s + 1:.0f} s left" if left_s else ""
 
 
 async def pull(
@@ -89,7 +105,9 @@ async def pull(
                         idle.reschedule(now + activity_timeout_s)
                     if now - reported >= REPORT_EVERY_S:
                         reported = now
-                        report(f"Pulling image {full_name(image)}: {progress.summary()}")
+                        report(
+                            f"Pulling image {full_name(image)}: {progress.summary()}{progress.time_left(now)}"
+                        )
     except TimeoutError as error:
         if whole.expired():
             why = f"took longer than {timeout_s:g} s (image_pull_timeout); {progress.summary()}"
