@@ -30,6 +30,7 @@ from websockets.uri import WebSocketURI
 from daemon.api.operation import Operation
 from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, PermissionDenied, Unavailable
 from daemon.model.networking.addresses import host_port
+from daemon.rpc import sync_client
 from daemon.rpc.address import SOCKET_BYTES_MAX, Address
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, Kind, join_frame, split_frame
 from daemon.rpc.sync_client import Calls, Stream
@@ -180,9 +181,9 @@ class HttpConnection(Calls):
                 self._arrived.append(split_frame(b"".join(self._parts)))
                 self._parts.clear()
 
-    def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    def _await[A](self, method: Operation[Any, A], response: sync_client.Response) -> A:
         try:
-            return super().call(method, request, timeout_s=timeout_s)
+            return super()._await(method, response)
         except DeadlineExceeded:
             # The server may have lost power, or this computer its address. With a request on its way, TCP sends no
             # keepalives, and tries for a quarter of an hour. An open stream has its own limit for silence.
@@ -195,7 +196,7 @@ class HttpConnection(Calls):
                 f"{method} was not sent: over HTTP, a request has at most {_REQUEST_BYTES_MAX >> 20} MiB"
             )
         if self._is_doubtful or self.was_closed():
-            self._end_streams()
+            self._end_calls()
             self.close()
             self._connect()
         return super()._request(method, body, timeout_s)
@@ -240,7 +241,7 @@ class HttpConnection(Calls):
         until = time.monotonic() + timeout_s
         while not self._arrived:
             if self._is_lost:
-                raise self._end_streams()
+                raise self._end_calls()
             if not readable([self._socket.fileno()], until - time.monotonic()):
                 return None
             self._read()
@@ -256,11 +257,14 @@ class HttpConnection(Calls):
         except Unavailable:
             return False
 
-    def _end_streams(self) -> Unavailable:
+    def _end_calls(self) -> Unavailable:
         error = Unavailable(f"the connection to {self.address} was lost", lost=True)
         for stream in self._streams.values():
             if not stream._done:
                 stream._finish(error)
+        for response in self._responses.values():
+            if response.outcome is None:
+                response.outcome = error
         return error
 
     def was_closed(self) -> bool:

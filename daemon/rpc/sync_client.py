@@ -7,8 +7,9 @@ import os
 import time
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
+from weakref import WeakValueDictionary
 
 from daemon.api import operation
 from daemon.api.base import Write
@@ -36,6 +37,20 @@ IDLE_TIMEOUT_S = 20.0
 _UNIT_FILE = "/etc/systemd/system/encamp.service"
 
 
+class Response:
+    """That to one call, as soon as it has arrived."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self.timeout_s = timeout_s
+        self.outcome: bytes | EncampError | None = None
+
+    def take(self, kind: int, body: bytes) -> None:
+        if kind == Kind.ANSWER:
+            self.outcome = body
+        elif kind == Kind.FAILURE:
+            self.outcome = decode_failure(body)
+
+
 class Calls(ABC):
     """The calls and streams on a connection to one agent. Only one thread may use it at a time."""
 
@@ -48,30 +63,37 @@ class Calls(ABC):
         #: frames that came with others in one message and are not handled yet.
         self._arrived: deque[tuple[Header, bytes]] = deque()
         self._streams: dict[int, Stream] = {}
+        #: those for which somebody may still wait.
+        self._responses: WeakValueDictionary[int, Response] = WeakValueDictionary()
 
     def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method.
 
         Raises: what the agent raised; DeadlineExceeded.
         """
+        return self.begin(method, request, timeout_s=timeout_s)()
+
+    def begin[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> Callable[[], A]:
+        """Send the request now. The function waits for the response, and raises like `call`."""
         if method.kind is operation.Kind.WRITE and isinstance(request, Write):
             request = self._write_ids.sign(request)
         call_id = self._request(method.name, encode(request), timeout_s)
-        until = time.monotonic() + timeout_s + 0.5
-        while True:
+        response = self._responses[call_id] = Response(timeout_s)
+        return lambda: self._await(method, response)
+
+    def _await[A](self, method: Operation[Any, A], response: Response) -> A:
+        # from now on, because the responses before it may have filled a slow line
+        until = time.monotonic() + response.timeout_s + 0.5
+        while response.outcome is None:
             frame = self._receive(until - time.monotonic())
             if frame is None:
                 raise DeadlineExceeded(
-                    f"no response to {method.name} from {self.address} within {timeout_s:g} s"
+                    f"no response to {method.name} from {self.address} within {response.timeout_s:g} s"
                 )
-            header, body = frame
-            if header.call_id != call_id or header.from_initiator:
-                self._deliver(header, body)
-                continue
-            if header.kind == Kind.ANSWER:
-                return decode(body, method.response)
-            if header.kind == Kind.FAILURE:
-                raise decode_failure(body)
+            self._deliver(*frame)
+        if isinstance(response.outcome, EncampError):
+            raise response.outcome
+        return decode(response.outcome, method.response)
 
     def stream[Q](self, method: Operation[Q, Any], request: Q) -> Stream:
         """Open a stream. Use it as a context manager."""
@@ -94,9 +116,12 @@ class Calls(ABC):
         return True
 
     def _deliver(self, header: Header, body: bytes) -> None:
-        stream = self._streams.get(header.call_id)
-        if stream is not None and not header.from_initiator:
+        if header.from_initiator:
+            return
+        if (stream := self._streams.get(header.call_id)) is not None:
             stream._on_frame(header, body)
+        elif (response := self._responses.get(header.call_id)) is not None:
+            response.take(header.kind, body)
 
     @abstractmethod
     def _send(self, header: Header, body: bytes = b"") -> None:

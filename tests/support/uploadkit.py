@@ -35,6 +35,7 @@ from daemon.node.uploads.reader import UploadReader
 from daemon.server.controllers import unused_uploads
 from daemon.server.uploads import leases
 from daemon.state import uploads as upload_rules
+from tests.support import begun
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_job, make_node
 from tests.support.virtual_time import TestLoop
@@ -160,6 +161,8 @@ class Servers:
             if not host.is_cut:
                 return host
         raise Unavailable("no server can be reached")
+
+    begin = begun.begin
 
     def call(self, method: Any, request: Any, *, timeout_s: float = 15.0) -> Any:
         self.before_call(method, request)

@@ -6,8 +6,10 @@ import shlex
 import sys
 import tempfile
 import time
-from contextlib import ExitStack
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import batched
 from typing import Any
 
 from daemon.api.batch import BATCH_STATUS, RESULT_READ, BatchStatus, ResultStub
@@ -22,6 +24,7 @@ from daemon.folders import FolderError
 from daemon.folders.results import Origin, OutputFolder
 from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, PeerFault, Unavailable
 from daemon.rpc.pieces import READ_BYTES, unpack
+from plugins.pace import Pace
 
 FAILED = 2
 _INTERRUPTED = 130
@@ -30,6 +33,8 @@ _POLL_S = 0.25
 _PATIENCE_S = 900.0
 _IDLE_S = 3.0
 _IN_MEMORY_BYTES = 8 << 20
+#: requests that share a round trip: for results of at most that size, and for the pieces of a larger one.
+_SMALL_AT_ONCE, _SMALL_BYTES, _PIECES_AT_ONCE = 128, 64 << 10, 8
 
 
 class BatchFollower:
@@ -96,14 +101,14 @@ class BatchFollower:
             )
 
     def _follow(self, *, waits: bool) -> None:
-        pace = views.Pace()
+        pace = Pace()
         cursor = 0
         while True:
             status = self._call(BATCH_STATUS, id=self._job_id, results_after=cursor)
             cursor = status.cursor
             self._say_news(status)
-            for result in status.results:
-                self._receive(result, status.output)
+            for results in batched(status.results, _SMALL_AT_ONCE, strict=False):
+                self._receive_all(results, status.output)
                 self._show(status, pace)
             self._show(status, pace)
             if self._live is not None:
@@ -113,9 +118,10 @@ class BatchFollower:
             if self._live is None:
                 time.sleep(_POLL_S)
 
-    def _show(self, status: BatchStatus, pace: views.Pace) -> None:
+    def _show(self, status: BatchStatus, pace: Pace) -> None:
         if self._live is None:
-            self._meter.show(views.progress_line(status, pace.seconds_left(status, time.monotonic())))
+            left_s = pace.seconds_left(status.succeeded + status.failed, status.total, time.monotonic())
+            self._meter.show(views.progress_line(status, left_s))
 
     def _say_news(self, status: BatchStatus) -> None:
         if not status.waits or status.is_over:
@@ -136,6 +142,28 @@ class BatchFollower:
     def _say(self, lines: list[str]) -> None:
         self._meter.clear()
         self._session.console.note("\n".join(map(clean, lines)))
+
+    def _receive_all(self, results: Sequence[ResultStub], jobs_output: str) -> None:
+        with self._session.reading():
+            for result in results:
+                if result.size_bytes <= _SMALL_BYTES and result.alloc_id not in self._received:
+                    self._ask_ahead(id=result.alloc_id)
+            for result in results:
+                self._receive(result, jobs_output)
+
+    def _ask_ahead(self, **fields: Any) -> None:
+        """The call that needs the piece waits for the end of an outage."""
+        with suppress(*OUTAGE):
+            self._session.begin(RESULT_READ, **fields)
+
+    def _pieces(self, result: ResultStub, *, is_suspect: bool) -> Iterator[bytes]:
+        fields = {"id": result.alloc_id, "is_suspect": is_suspect}
+        for offsets in batched(range(0, result.size_bytes, READ_BYTES), _PIECES_AT_ONCE, strict=False):
+            with self._session.reading():
+                for offset in offsets:
+                    self._ask_ahead(offset=offset, **fields)
+                answers = [self._call(RESULT_READ, offset=offset, **fields) for offset in offsets]
+            yield from (unpack(answer.data, READ_BYTES) for answer in answers)
 
     def _receive(self, result: ResultStub, jobs_output: str) -> None:
         """A result that cannot be had does not keep the others from arriving."""
@@ -165,9 +193,7 @@ class BatchFollower:
                     tempfile.SpooledTemporaryFile(_IN_MEMORY_BYTES, dir=self._output)
                 )
                 hasher = hashlib.sha256()
-                for offset in range(0, result.size_bytes, READ_BYTES):
-                    answer = self._call(RESULT_READ, id=result.alloc_id, offset=offset, is_suspect=is_suspect)
-                    content = unpack(answer.data, READ_BYTES)
+                for content in self._pieces(result, is_suspect=is_suspect):
                     hasher.update(content)
                     archive.write(content)
                 if f"sha256:{hasher.hexdigest()}" == result.digest:

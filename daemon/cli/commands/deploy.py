@@ -4,6 +4,10 @@ import os
 from pathlib import Path
 from typing import Any
 
+import click
+
+from daemon.api.autopilot import SERVER_MEMBERS
+from daemon.api.releases import JOB_RELEASES
 from daemon.cli import job_file
 from daemon.cli.connection import connect
 from daemon.cli.connection.session import Session
@@ -71,8 +75,10 @@ def deploy(file: str, dry_run: bool, adopts: bool, **wishes: Any) -> int:
     or with -pull. In a job file, an image `upload://NAME` without a tag is built from the Dockerfile beside it.
 
     Exits 0 when all services are healthy, 2 when something could not be placed or a route needs an operator's step,
-    and 1 on any other failure. With -dry-run, it exits 1 if the release would be refused.
+    and 1 on any other failure. With -dry-run, it exits 1 if the release would be refused. With -verbose, it ends with
+    where its time has gone.
     """
+    connect.share()
     settings = current_settings()
     console = current_console()
     console.progress_to_stderr = bool(wishes["json_output"])
@@ -99,8 +105,11 @@ def deploy(file: str, dry_run: bool, adopts: bool, **wishes: Any) -> int:
     if os.path.isdir(file):
         file = _job_file_in(Path(file))
     colleagues = Colleagues(yes=options.yes, supersedes=wishes.pop("now"), limit_s=wishes["timeout_s"])
+    if wishes["verbose"]:
+        click.get_current_context().call_on_close(lambda: console.progress(console.stopwatch.lines()))
     while True:
-        loaded = job_file.load(console, settings, file=file, adopts=adopts, **given)
+        with console.stopwatch.part("connecting, and reading the files"):
+            loaded = job_file.load(console, settings, file=file, adopts=adopts, **given)
         with connect.session(settings, console) as session:
             if dry_run:
                 return _show(session, DryRun(session, loaded, options), wishes)
@@ -122,13 +131,18 @@ def _release(
     def send(job: Job) -> int:
         session.console.progress([f'==> Releasing "{job.id}"'])
         fixed: dict[str, Any] = {"check_index": None, "wait": False, "until": "promotable", "priority": None}
-        return submit(session, job, loaded.source, is_brief=True, follows_revert=True, **fixed, **wishes)
+        with session.console.stopwatch.part("rollout, until it is healthy"):
+            return submit(session, job, loaded.source, is_brief=True, follows_revert=True, **fixed, **wishes)
 
-    require_verdicts(session)
     with release_of(session, loaded, options) as release:
-        release.check()
-        colleagues.look(session, loaded.job, Path(loaded.file).parent, release.tip)
-        return release.submit_in_turn(send, colleagues)
+        with session.reading():
+            session.begin(SERVER_MEMBERS)
+            session.begin(JOB_RELEASES, id=loaded.job.id, namespace=loaded.job.namespace)
+            require_verdicts(session)
+            release.check()
+            colleagues.look(session, loaded.job, Path(loaded.file).parent, release.tip)
+        with session.console.stopwatch.part("other releases"):
+            return release.submit_in_turn(send, colleagues)
 
 
 def _show(session: Session, run: DryRun, wishes: dict[str, Any]) -> int:

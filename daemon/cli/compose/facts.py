@@ -8,6 +8,7 @@ from daemon.api.autopilot import FEATURES
 from daemon.api.env import ENV_LIST
 from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.api.node_list import NODE_LIST
+from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.compose.mount_data import is_vacant, node_with
 from daemon.cli.compose.own_node import find_own_node
 from daemon.cli.connection.session import Session
@@ -20,6 +21,14 @@ from daemon.model.resources import Network
 
 def cluster_facts(session: Session, namespace: str, name: str) -> ClusterFacts:
     """`name`: that of the project."""
+    with session.reading():
+        session.begin(JOB_GET, id=name, namespace=namespace, allow_stale=False)
+        session.begin_page(VOLUME_LIST, namespace=namespace, allow_stale=False)
+        session.begin(FEATURES)
+        return _facts(session, namespace, name)
+
+
+def _facts(session: Session, namespace: str, name: str) -> ClusterFacts:
     job, is_hidden = None, False
     try:
         job = session.call(JOB_GET, id=name, namespace=namespace, allow_stale=False).job

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterator
 from functools import cache, partial
 from typing import NamedTuple
 
-from daemon.api.acl import ACL_CHECK
+from daemon.api.acl import ACL_CHECK, CheckResponse
 from daemon.cli.apply.volumes import HostVolume
 from daemon.cli.compose.mount_data import asks_about_data
 from daemon.cli.compose.provisions import needed
@@ -37,9 +37,11 @@ def require_rights(session: Session, job: Job, plan: ProjectPlan, *, follows: bo
         # the servers will not say, so each step reports its own refusal
         return
     purposes: dict[Right, str] = {}
-    for right, purpose in _needed_rights(session, job, plan, has, follows=follows):
-        purposes.setdefault(right, purpose)
-    missing = [right for right in purposes if not has(right)]
+    with session.reading():
+        for right, purpose in _needed_rights(session, job, plan, has, follows=follows):
+            purposes.setdefault(right, purpose)
+            _ask(session, job.namespace, right)
+        missing = [right for right in purposes if not has(right)]
     if not missing:
         return
     lines = [
@@ -51,9 +53,12 @@ def require_rights(session: Session, job: Job, plan: ProjectPlan, *, follows: bo
     raise PermissionDenied("\n".join(map(clean, lines)), capabilities=[right.capability for right in missing])
 
 
+def _ask(session: Session, namespace: str, right: Right) -> Callable[[], CheckResponse]:
+    return session.begin(ACL_CHECK, operation=right.capability, name=right.name, namespace=namespace)
+
+
 def _has(session: Session, namespace: str, right: Right) -> bool:
-    answer = session.call(ACL_CHECK, operation=right.capability, name=right.name, namespace=namespace)
-    return all(verdict.allowed for verdict in answer.verdicts)
+    return all(verdict.allowed for verdict in _ask(session, namespace, right)().verdicts)
 
 
 def _needed_rights(

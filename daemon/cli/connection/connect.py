@@ -2,8 +2,12 @@
 
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
 from functools import partial
+from typing import NamedTuple
+
+import click
 
 from daemon.cli.connection.session import ConnectionPort, Session
 from daemon.cli.connection.settings import Settings
@@ -12,6 +16,14 @@ from daemon.rpc.address import is_http, split_addresses
 lazy from daemon.cli.connection.failover import FailoverConnection
 lazy from daemon.rpc.over_http import HttpConnection
 lazy from daemon.rpc.sync_client import Connection
+
+
+class _Shared(NamedTuple):
+    stack: ExitStack
+    connections: dict[tuple[object, ...], ConnectionPort]
+
+
+_shared = ContextVar[_Shared | None]("shared", default=None)
 
 
 def _blocking(address: str, key_file: str) -> ConnectionPort:
@@ -46,14 +58,40 @@ def session(
     settings.token = "" if without_token else settings.token
     console = console or Console(settings.color)
     console.repeated = settings.repeated
-    with console.patience("the agent to accept the connection"):
-        connection = open_to(settings.address, settings)
+    with ExitStack() as own:
+        connection = _take(settings, console, own)
+        _name_agent(connection, console, is_typed=is_typed)
+        yield Session(connection, settings, console)
+
+
+@contextmanager
+def shared() -> Iterator[None]:
+    """Keep the connections of sessions open until the block ends, for later sessions with the same agent and token."""
+    with ExitStack() as stack, _shared.set(_Shared(stack, {})):
+        yield
+
+
+def share() -> None:
+    """The same for the rest of the command."""
+    # `ExitStack.enter_context` would import `inspect`, which is slow
+    block = shared()
+    block.__enter__()
+    click.get_current_context().call_on_close(partial(block.__exit__, None, None, None))
+
+
+def _take(settings: Settings, console: Console, own: ExitStack) -> ConnectionPort:
+    stack, connections = _shared.get() or _Shared(own, {})
+    key = (settings.address, settings.key_file, settings.token, *sorted(settings.tls.items()))
+    if key not in connections:
+        with console.patience("the agent to accept the connection"):
+            connections[key] = open_to(settings.address, settings)
+        stack.callback(connections[key].close)
+    return connections[key]
+
+
+def _name_agent(connection: ConnectionPort, console: Console, *, is_typed: bool) -> None:
     if connection.others and is_typed:
         console.note(
             f"Using the agent at {connection.address}. You have other agents on this machine: select one with "
             f"`-address {connection.others[0]}`" + "".join(f" or `{each}`" for each in connection.others[1:])
         )
-    try:
-        yield Session(connection, settings, console)
-    finally:
-        connection.close()

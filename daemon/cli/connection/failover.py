@@ -8,10 +8,11 @@ import os
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple, NoReturn
 from urllib.parse import urlsplit
 
-from daemon.api.agent import STATUS_LEADER
+from daemon.api.agent import STATUS_LEADER, LeaderResponse
 from daemon.api.base import Query, Write
 from daemon.api.https import SERVER_NAME
 from daemon.api.operation import Kind, Operation
@@ -36,6 +37,15 @@ def siblings(url: str, peers: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(f"https://{host_port(parse_address(each).host, port)}" for each in peers))
 
 
+class _Sent[A](NamedTuple):
+    connection: ConnectionPort
+    response: Callable[[], A]
+
+
+def _fail(error: EncampError) -> NoReturn:
+    raise error
+
+
 class FailoverConnection:
     """Implements `ConnectionPort`. `open_one` takes an address and a timeout."""
 
@@ -54,6 +64,7 @@ class FailoverConnection:
     @property
     def addresses(self) -> list[str]:
         """All servers that it knows by now, with the one in use first."""
+        self._learn()
         return list(self._addresses)
 
     def _connect(self) -> None:
@@ -67,19 +78,31 @@ class FailoverConnection:
                     continue
                 self.address = self._connection.address
                 self._addresses.sort(key=address.__ne__)
-                if self._settings.has_context_address:
-                    # a read-only home directory must not stop the command
-                    with suppress(EncampError, OSError):
-                        self._remember()
+                self._is_remembered = not self._settings.has_context_address
+                self._peers = self._ask_for_peers()
                 return
         raise Unavailable("\n".join(["no server can be reached:", *reasons.values()]))
+
+    def _ask_for_peers(self) -> Callable[[], LeaderResponse] | None:
+        """The response travels with that to the command's first request."""
+        tls = self._settings.tls
+        if self._is_remembered or tls.get("tls-server-name") != SERVER_NAME or "tls-skip-verify" in tls:
+            return None
+        request = Query(token=self._settings.token, allow_stale=True)
+        return self._connection.begin(STATUS_LEADER, request, timeout_s=_CONNECT_S[0])
+
+    def _learn(self) -> None:
+        """Once for each connection. A read-only home directory must not stop the command."""
+        if not self._is_remembered:
+            self._is_remembered = True
+            with suppress(EncampError, OSError):
+                self._remember()
 
     def _remember(self) -> None:
         settings, path, current = self._settings, contexts_path(os.environ), self._addresses[0]
         learned: tuple[str, ...] = ()
-        if settings.tls.get("tls-server-name") == SERVER_NAME and "tls-skip-verify" not in settings.tls:
-            request = Query(token=settings.token, allow_stale=True)
-            found = self._connection.call(STATUS_LEADER, request, timeout_s=_CONNECT_S[0])
+        if self._peers is not None:
+            found = self._peers()
             if not found.leader:
                 return
             learned = siblings(current, found.peers)
@@ -92,18 +115,37 @@ class FailoverConnection:
                 stored.get(settings.context).servers = servers
 
     def call[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+        return self.begin(method, request, timeout_s=timeout_s)()
+
+    def begin[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> Callable[[], A]:
         if method.kind is Kind.WRITE and isinstance(request, Write):
             request = self._write_ids.sign(request)
-        until = 0.0
-        while True:
-            try:
-                return self._connection.call(method, request, timeout_s=timeout_s)
-            except (Unavailable, NotLeader, DeadlineExceeded) as error:
-                until = until or time.monotonic() + _RETRY_S
-                if time.monotonic() > until or not may_resend(method, error):
-                    raise
-            time.sleep(_PAUSE_S)
-            self._next()
+        sent = self._send(method, request, timeout_s)
+
+        def response() -> A:
+            nonlocal sent
+            until = 0.0
+            while True:
+                self._learn()
+                try:
+                    return sent.response()
+                except (Unavailable, NotLeader, DeadlineExceeded) as error:
+                    until = until or time.monotonic() + _RETRY_S
+                    if time.monotonic() > until or not may_resend(method, error):
+                        raise
+                # otherwise another request has already left that server
+                if sent.connection is self._connection:
+                    time.sleep(_PAUSE_S)
+                    self._next()
+                sent = self._send(method, request, timeout_s)
+
+        return response
+
+    def _send[Q, A](self, method: Operation[Q, A], request: Q, timeout_s: float) -> _Sent[A]:
+        try:
+            return _Sent(self._connection, self._connection.begin(method, request, timeout_s=timeout_s))
+        except Unavailable as error:
+            return _Sent(self._connection, partial(_fail, error))
 
     def _next(self) -> None:
         self._connection.close()
@@ -113,7 +155,9 @@ class FailoverConnection:
     def stream[Q](self, method: Operation[Q, Any], request: Q) -> StreamPort:
         if self._connection.was_closed():
             self._next()
-        return self._connection.stream(method, request)
+        stream = self._connection.stream(method, request)
+        self._learn()
+        return stream
 
     def was_closed(self) -> bool:
         return self._connection.was_closed()

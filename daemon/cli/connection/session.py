@@ -7,8 +7,10 @@ Lists are always read page by page, so that a large cluster neither needs one hu
 import copy
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
-from typing import Any, Protocol
+from itertools import filterfalse
+from typing import Any, NamedTuple, Protocol
 
 from daemon.api.base import Write
 from daemon.api.operation import Operation
@@ -16,7 +18,7 @@ from daemon.cli.connection.settings import Settings
 from daemon.cli.outage import insist
 from daemon.cli.terminal.console import Console
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address, split_addresses
 lazy from daemon.api.agent import AGENT_SELF
 lazy from daemon.api.allocs import ALLOC_LIST
@@ -77,6 +79,10 @@ class ConnectionPort(Protocol):
         """Call a unary method."""
         ...
 
+    def begin[Q, A](self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> Callable[[], A]:
+        """Send the request now. The function waits for the response."""
+        ...
+
     def stream[Q](self, method: Operation[Q, Any], request: Q) -> StreamPort: ...
 
     def was_closed(self) -> bool:
@@ -86,6 +92,36 @@ class ConnectionPort(Protocol):
     def close(self) -> None: ...
 
 
+class _Read(NamedTuple):
+    method: Operation[Any, Any]
+    request: Any
+    response: Callable[[], Any]
+
+
+class _Known:
+    """What the sessions on one connection need not ask again."""
+
+    def __init__(self) -> None:
+        #: it only rises.
+        self.feature_level = 1
+        #: for each open block of `Session.reading`: what was begun in it.
+        self.blocks: list[list[_Read]] = []
+
+    def response_to(self, method: Operation[Any, Any], request: Any) -> Callable[[], Any] | None:
+        reads = (read for block in self.blocks for read in block)
+        return next((read.response for read in reads if read[:2] == (method, request)), None)
+
+    def note(self, read: _Read) -> None:
+        if read.method.is_write:
+            self.forget(lambda _: True)
+        elif self.blocks:
+            self.blocks[-1].append(read)
+
+    def forget(self, is_meant: Callable[[_Read], bool]) -> None:
+        for block in self.blocks:
+            block[:] = filterfalse(is_meant, block)
+
+
 class Session:
     """A connection, with the settings of this call."""
 
@@ -93,6 +129,7 @@ class Session:
         self._connection = connection
         self.settings = settings
         self.console = console
+        self._known = _Known()
 
     @property
     def namespace(self) -> str:
@@ -107,10 +144,11 @@ class Session:
 
     def within(self, namespace: str, region: str = "") -> Session:
         """A session on the same connection, whose requests go to this namespace, and to this region if one is named."""
-        settings = copy.copy(self.settings)
-        settings.namespace = namespace
-        settings.region = region or settings.region
-        return Session(self._connection, settings, self.console)
+        other = copy.copy(self)
+        other.settings = copy.copy(self.settings)
+        other.settings.namespace = namespace
+        other.settings.region = region or self.settings.region
+        return other
 
     def own_node_id(self) -> str:
         """The node of the agent that is asked; "" if it has none. Raises: InvalidInput."""
@@ -126,16 +164,51 @@ class Session:
 
         Raises: EncampError as the agent reported it; Unavailable, DeadlineExceeded.
         """
+        return self.begin(method, timeout_s=timeout_s, **fields)()
+
+    def begin[A](
+        self, method: Operation[Any, A], *, timeout_s: float = CALL_S, **fields: Any
+    ) -> Callable[[], A]:
+        """Send the request now, so that several share a round trip. The function does the rest of `call`."""
         request = self._request(method, fields)
         if isinstance(request, Write):
             self._check_known(request)
+        if known := self._known.response_to(method, request):
+            return known
+        sent = self._connection.begin(method, request, timeout_s=timeout_s)
+
+        def response() -> A:
+            try:
+                return self._await(method, request, timeout_s, sent)
+            except EncampError:
+                self._known.forget(lambda read: read.request is request)
+                raise
+
+        self._known.note(_Read(method, request, response))
+        return response
+
+    @contextmanager
+    def reading(self) -> Iterator[None]:
+        """In this block, a read is not sent twice, unless it fails or a write follows. So it can wait for no change.
+
+        A caller can begin what the code below it will ask one by one.
+        """
+        self._known.blocks.append([])
+        try:
+            yield
+        finally:
+            self._known.blocks.pop()
+
+    def _await[Q, A](
+        self, method: Operation[Q, A], request: Q, timeout_s: float, response: Callable[[], A]
+    ) -> A:
         until = time.monotonic() + BUSY_S
         # a blocking query may take as long as it was told to wait
         asked_s = getattr(request, "max_query_time_ns", 0) / NS_PER_S
         while True:
             try:
                 with self.console.patience(f"the agent to respond to {method.name}", asked_s):
-                    return self._aged(self._connection.call(method, request, timeout_s=timeout_s))
+                    return self._aged(response())
             except NotFound as error:
                 if "unknown_method" in error.details:
                     raise Unavailable(
@@ -149,6 +222,7 @@ class Session:
                     raise
                 self.console.note(f"{error.message}; waiting for it")
                 time.sleep(after_s)
+                response = self._connection.begin(method, request, timeout_s=timeout_s)
 
     def _check_known(self, request: Write) -> None:
         """Refuse a request that not all servers understand. An older one would drop unknown fields and accept the rest.
@@ -156,10 +230,10 @@ class Session:
         Raises: Unavailable, naming the field.
         """
         needed = newest(request)
-        if needed.level == 1:
+        if needed.level <= self._known.feature_level:
             return
         try:
-            level = self.call(SERVER_MEMBERS).feature_level
+            level = self._known.feature_level = self.call(SERVER_MEMBERS).feature_level
         except PermissionDenied:
             # only servers with ACLs refuse this, and each of them checks the level itself
             return
@@ -186,11 +260,14 @@ class Session:
         """Whether the agent has closed the connection since this was first asked. Streams do not report it."""
         return self._connection.was_closed()
 
-    def pages[A](self, method: Operation[Any, A], **fields: Any) -> Iterator[A]:
+    def begin_page[A](self, method: Operation[Any, A], **fields: Any) -> Callable[[], A]:
         fields.setdefault("namespace", self.settings.namespace)
+        return self.begin(method, per_page=PAGE, **fields)
+
+    def pages[A](self, method: Operation[Any, A], **fields: Any) -> Iterator[A]:
         token = ""
         while True:
-            answer = self.call(method, per_page=PAGE, next_token=token, **fields)
+            answer = self.begin_page(method, next_token=token, **fields)()
             yield answer
             before, token = token, getattr(answer, "next_token", "")
             if not token or token == before:

@@ -216,7 +216,7 @@ def _show_steps(
             meter.clear()
             shown_step = step
             session.console.progress([f"==> {STEPS[step].capitalize()}"])
-        meter.show(amount(latest))
+        meter.show(amount(latest), latest.done_bytes, latest.total_bytes)
         latest = _await_change(session, namespace, initial.volume.id, latest.index)
 
 

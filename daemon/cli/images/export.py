@@ -23,6 +23,8 @@ from plugins.images import ImageFacts
 #: an engine in a virtual machine or on another host has another loopback interface, and may try it for minutes.
 _REACH_S = 3.0
 _POLL_S = 0.01
+#: to compress and unpack more than this part of an image costs more than to save all of it.
+_SAVED_SHARE = 1 / 6
 
 
 class LocalImage(NamedTuple):
@@ -31,12 +33,19 @@ class LocalImage(NamedTuple):
     id: str
     facts: ImageFacts
     layers: tuple[str, ...]
+    #: of its layers, if the engine keeps them uncompressed, as the classic store does; otherwise 0.
+    plain_bytes: int = 0
 
     @classmethod
     def named(cls, name: str) -> LocalImage:
         """Raises: Conflict."""
         inspected = inspect("image", name)[0]
-        return cls(inspected["Id"], inspected_facts(inspected), tuple(layers_of(inspected)))
+        plain_bytes = 0 if inspected.get("Descriptor") else inspected.get("Size", 0)
+        return cls(inspected["Id"], inspected_facts(inspected), tuple(layers_of(inspected)), plain_bytes)
+
+    def is_quicker_to_save(self, present_bytes: int) -> bool:
+        """`present_bytes`: of the layers that are not wanted."""
+        return self.plain_bytes - present_bytes > self.plain_bytes * _SAVED_SHARE
 
     def history(self) -> list[str]:
         """The instructions that have made it, the newest first. Raises: Conflict."""
@@ -52,21 +61,21 @@ class Exports:
         self._is_on_this_host = is_on_this_host
         self._by_id: dict[str, SavedImage] = {}
 
-    def of(self, image: LocalImage, wanted: Collection[str]) -> SavedImage:
+    def of(self, image: LocalImage, wanted: Collection[str], *, may_push: bool = True) -> SavedImage:
         """With at least the layers that are `wanted`. Raises: Conflict, BadArchive."""
         earlier = self._by_id.get(image.id)
         if earlier is None or not all(map(earlier.has_layer, wanted)):
-            export = _exported(image, wanted, is_on_this_host=self._is_on_this_host())
+            export = _exported(image, wanted, may_push=may_push and self._is_on_this_host())
             self._by_id[image.id] = self._cleanup.enter_context(export)
         return self._by_id[image.id]
 
 
 @contextmanager
-def _exported(image: LocalImage, wanted: Collection[str], *, is_on_this_host: bool) -> Iterator[SavedImage]:
+def _exported(image: LocalImage, wanted: Collection[str], *, may_push: bool) -> Iterator[SavedImage]:
     # /tmp is often in memory
     parent = "/var/tmp" if "TMPDIR" not in os.environ and os.access("/var/tmp", os.W_OK) else None
     with tempfile.TemporaryDirectory(prefix="encamp-image-", dir=parent) as folder:
-        if is_on_this_host and (pushed := _pushed(image, wanted, Path(folder))) is not None:
+        if may_push and (pushed := _pushed(image, wanted, Path(folder))) is not None:
             yield pushed
             return
         path = Path(folder, "image.tar")

@@ -82,6 +82,10 @@ class Shipment:
 
     def publish(self) -> None:
         """Push or upload what was built. Raises: EncampError."""
+        with self._session.console.stopwatch.part("uploads"):
+            self._publish()
+
+    def _publish(self) -> None:
         while self._unpublished:
             built = self._unpublished[0]
             for name in filter(named_registry, built.names):

@@ -17,6 +17,12 @@ from daemon.model.storage.upload import Blob, ImageVariant, Upload, UploadKind, 
 Check = Callable[[SavedImage, list[str]], None]
 
 
+def _export(image: LocalImage, exports: Exports, present: dict[str, Blob]) -> SavedImage:
+    present_bytes = sum(present[digest].size for digest in image.layers if digest in present)
+    wanted = {*image.layers} - present.keys()
+    return exports.of(image, wanted, may_push=not image.is_quicker_to_save(present_bytes))
+
+
 class ImageUploader:
     """For one namespace, that of the session. `meanwhile` is called after each piece."""
 
@@ -40,9 +46,7 @@ class ImageUploader:
         """`images`: one for each architecture. Raises: EncampError."""
         present = self._present([digest for image in images for digest in image.layers])
         with self._session.console.patience(clean(f"your engine to export {name}")):
-            variants = {
-                image.facts.content: exports.of(image, {*image.layers} - present.keys()) for image in images
-            }
+            variants = {image.facts.content: _export(image, exports, present) for image in images}
         return self._upload(variants, present, name, job_id)
 
     def from_archive(self, images: Sequence[SavedImage], name: str) -> Upload:
@@ -96,7 +100,10 @@ class ImageUploader:
 
             def progress(blob_bytes: int) -> None:
                 self._meanwhile()
-                meter.show(clean(f"Uploading {name}: {size(done_bytes + blob_bytes)} of {size(total_bytes)}"))
+                at_bytes = done_bytes + blob_bytes
+                meter.show(
+                    clean(f"Uploading {name}: {size(at_bytes)} of {size(total_bytes)}"), at_bytes, total_bytes
+                )
 
             for blob in blobs:
                 sent_bytes += self._send_one(blob, images, progress)

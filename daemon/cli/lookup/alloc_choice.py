@@ -25,8 +25,10 @@ def choose(
         raise InvalidInput("specify an allocation, or a job with -job")
     if not job:
         return in_full(session, resolve.allocation(session, typed))
-    stub, group = targets.locate(session, typed, group)
-    return in_full(session, _of_job(session, stub, group, task))
+    with session.reading():
+        targets.ask_ahead(session, typed, allocations=True)
+        stub, group = targets.locate(session, typed, group)
+        return in_full(session, _of_job(session, stub, group, task))
 
 
 def choose_instance(session: Session, typed: str, *, group: str, task: str) -> tuple[Allocation, Job | None]:
@@ -34,15 +36,22 @@ def choose_instance(session: Session, typed: str, *, group: str, task: str) -> t
 
     Raises: InvalidInput, NotFound.
     """
+    with session.reading():
+        if not targets.looks_like_allocation(typed):
+            targets.ask_ahead(session, typed, allocations=True)
+        return in_full(session, _instance(session, typed, group, task))
+
+
+def _instance(session: Session, typed: str, group: str, task: str) -> Allocation:
     target = targets.find_with_allocations(session, typed)
     if isinstance(target, Allocation):
-        return in_full(session, target)
+        return target
     job = target.job
     group = targets.one_of(target.group_name, group)
     if not group:
         with_task = [candidate.name for candidate in job.task_groups if candidate.task(task) is not None]
         group = with_task[0] if len(with_task) == 1 else target.one_group().name
-    return in_full(session, _of_job(session, job, group, task))
+    return _of_job(session, job, group, task)
 
 
 def in_full(session: Session, listed: Allocation) -> tuple[Allocation, Job | None]:

@@ -36,7 +36,8 @@ def allocs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[
 
 
 def jobs_and_allocs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    return jobs(ctx, param, incomplete) + allocs(ctx, param, incomplete)
+    with connect.shared():
+        return jobs(ctx, param, incomplete) + allocs(ctx, param, incomplete)
 
 
 def evals(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
@@ -58,7 +59,8 @@ def services(ctx: click.Context, param: click.Parameter, incomplete: str) -> lis
 
 def volumes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of dynamic host volumes and of CSI volumes."""
-    return _ids(ctx, VOLUME_LIST, "volumes", incomplete) + _ids(ctx, CSI_LIST, "volumes", incomplete)
+    with connect.shared():
+        return _ids(ctx, VOLUME_LIST, "volumes", incomplete) + _ids(ctx, CSI_LIST, "volumes", incomplete)
 
 
 def variables(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:

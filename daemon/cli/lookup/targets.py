@@ -12,7 +12,8 @@ from daemon.cli.connection.session import Session
 from daemon.cli.lookup import resolve
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
-lazy from daemon.api.job_list import JobStub
+lazy from daemon.api.allocs import ALLOC_LIST
+lazy from daemon.api.job_list import JOB_LIST, JobStub
 lazy from daemon.api.jobs import JOB_GET
 lazy from daemon.model.alloc import Allocation
 
@@ -41,8 +42,10 @@ def find(session: Session, typed: str) -> Target:
     No prefix counts: once `preview-login` is gone, its commands must not run in `preview-login-fix`.
     """
     session, typed = resolve.in_namespace(session, typed)
-    stub, group_name = locate(session, typed)
-    target = Target(_job(session, stub), group_name)
+    with session.reading():
+        ask_ahead(session, typed)
+        stub, group_name = locate(session, typed)
+        target = Target(_job(session, stub), group_name)
     if typed != str(target):
         raise NotFound(
             f'nothing is named "{typed}", and this command takes no prefix; did you mean "{target}"?'
@@ -58,8 +61,24 @@ def locate(session: Session, typed: str, group_option: str = "") -> tuple[JobStu
     session, typed = resolve.in_namespace(session, typed)
     if "/" not in typed.strip("/"):
         return resolve.job(session, typed), group_option
-    stub, group_name = _with_slash(session, typed)
+    with session.reading():
+        ask_ahead(session, typed)
+        stub, group_name = _with_slash(session, typed)
     return stub, one_of(group_name, group_option)
+
+
+def ask_ahead(session: Session, typed: str, *, allocations: bool = False) -> None:
+    """Within `Session.reading`, begin what a lookup asks if `typed` is an exact JOB or JOB/GROUP."""
+    if session.settings.namespace == "*" or "@" in typed:
+        return
+    job_id, namespace = typed.rpartition("/")[0] or typed, session.namespace or "default"
+    if job_id != typed:
+        for children in (False, True):
+            session.begin_page(JOB_LIST, prefix=typed, children=children)
+    session.begin_page(JOB_LIST, prefix=job_id)
+    session.begin(JOB_GET, id=job_id, namespace=namespace)
+    if allocations:
+        session.begin_page(ALLOC_LIST, job=job_id, namespace=namespace)
 
 
 def one_of(group_name: str, group_option: str) -> str:
@@ -90,10 +109,14 @@ def find_with_allocations(session: Session, typed: str) -> Target | Allocation:
     return allocation_meant(session, typed) or find(session, typed)
 
 
+def looks_like_allocation(typed: str) -> bool:
+    return bool(_ALLOCATION_PREFIX.fullmatch(typed))
+
+
 def allocation_meant(session: Session, typed: str) -> Allocation | None:
     """None: the word can only be a job or a group. Raises: NotFound, InvalidInput."""
     session, typed = resolve.in_namespace(session, typed)
-    if not _ALLOCATION_PREFIX.fullmatch(typed):
+    if not looks_like_allocation(typed):
         return None
     allocs = allocations_with_prefix(session, typed)
     # a word that looks like an id is never the prefix of a job: it may be that of an allocation that is gone
@@ -115,7 +138,7 @@ def allocation_meant(session: Session, typed: str) -> Allocation | None:
 
 
 def allocations_with_prefix(session: Session, typed: str) -> list[Allocation]:
-    if not _ALLOCATION_PREFIX.fullmatch(typed):
+    if not looks_like_allocation(typed):
         return []
     return session.allocations(prefix=typed)
 

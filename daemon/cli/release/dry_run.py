@@ -43,9 +43,10 @@ class DryRun:
         if self._plan is not None:
             self._job = with_migration_basis(session, self._job, self._plan.cluster.job)
             resources = needed(self._job, self._plan, is_pinned_later=True)
-            self.writes = [
-                (each.key, action) for each in resources if (action := each.compare(session).action)
-            ]
+            with session.reading():
+                self.writes = [
+                    (each.key, action) for each in resources if (action := each.compare(session).action)
+                ]
         for key, action in self.writes:
             session.console.note(clean(f"{command} would {action} the {key}."))
         builds = self._plan.builds if self._plan is not None and options.builds and not options.source else ()

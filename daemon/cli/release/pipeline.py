@@ -50,7 +50,12 @@ class Release:
         self._meanwhile = meanwhile
         self._job = with_unset(loaded.job, options.unset)
         self._cleanup = ExitStack()
-        self._steps_left = [self._check, self._build, self._pin, self._provide]
+        self._steps_left = {
+            self._check: "checks",
+            self._build: "builds",
+            self._pin: "images for the nodes",
+            self._provide: "volumes and values",
+        }
 
     def __enter__(self) -> Self:
         return self
@@ -93,7 +98,8 @@ class Release:
         while True:
             try:
                 if self._options.backs_up:
-                    self._back_up()
+                    with self._session.console.stopwatch.part("backup"):
+                        self._back_up()
                 return self._send(send)
             except Conflict as refusal:
                 if not (is_overtaken(refusal) and colleagues.wait(self._session, self._job)):
@@ -101,7 +107,9 @@ class Release:
 
     def _run_through(self, last: Callable[[], None]) -> None:
         while last in self._steps_left:
-            self._steps_left.pop(0)()
+            step = next(iter(self._steps_left))
+            with self._session.console.stopwatch.part(self._steps_left.pop(step)):
+                step()
 
     def _check(self) -> None:
         """The servers check a job file when they get it."""

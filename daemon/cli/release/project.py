@@ -202,8 +202,10 @@ class ProjectRelease(Release):
         """Create the new volumes. The `backup` block of the others changes with the job."""
         session, options = self._session, self._options
         policies = {}
-        for volume in needed(self._job, self._plan, node_id=node_id, is_pinned_later=is_pinned_later):
-            action = volume.compare(session).action
+        with session.reading():
+            volumes = needed(self._job, self._plan, node_id=node_id, is_pinned_later=is_pinned_later)
+            actions = [(volume, volume.compare(session).action) for volume in volumes]
+        for volume, action in actions:
             stored = self._plan.cluster.backups.get(volume.key.name)
             # the backup of -backup needs a block first, and an adoption sends a job of its own
             if action == CREATE or (action and (options.adopts or (options.backs_up and not stored))):

@@ -15,6 +15,7 @@ from typing import TextIO
 
 from daemon.cli.connection.settings import wants_color
 from daemon.cli.terminal import result_filters as shaping
+from daemon.cli.terminal.stopwatch import Stopwatch
 lazy from daemon.cli.terminal.text import Block, harmless, paint, render, section
 lazy from daemon.model.base import to_json
 lazy from daemon.model.suggestions import with_options
@@ -38,6 +39,7 @@ class Console:
         self.progress_to_stderr = False
         #: `Settings.repeated`.
         self.repeated: Mapping[str, str] = {}
+        self.stopwatch = Stopwatch()
 
     def _completed(self, text: str) -> str:
         if not self.repeated:

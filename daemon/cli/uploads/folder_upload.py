@@ -2,11 +2,13 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import islice
 
 from msgspec.structs import replace
 
 from daemon.cli.connection.session import Session
+from daemon.cli.terminal.meter import Meter
 from daemon.cli.terminal.text import clean
 from daemon.cli.uploads import transfer
 from daemon.folders import FolderError
@@ -78,11 +80,20 @@ class FolderUpload:
         line = f"Uploading {size(missing_bytes)} of the folder {self._source} ({size(self._manifest.size)})"
         session.console.progress([clean(line)])
         small = [blob for blob in missing if blob.size <= transfer.SMALL_BYTES]
-        transfer.send_small(session, map(self._with_content, small), lambda done_bytes: meanwhile())
-        for blob in missing:
-            if blob.size > transfer.SMALL_BYTES:
+        large = [blob for blob in missing if blob.size > transfer.SMALL_BYTES]
+        with Meter() as meter:
+
+            def progress(before_bytes: int, more_bytes: int) -> None:
+                meanwhile()
+                at_bytes = before_bytes + more_bytes
+                meter.show(f"{size(at_bytes)} of {size(missing_bytes)}", at_bytes, missing_bytes)
+
+            transfer.send_small(session, map(self._with_content, small), partial(progress, 0))
+            done_bytes = sum(blob.size for blob in small)
+            for blob in large:
                 with self._parts[blob].open() as file:
-                    transfer.send(session, blob, file, lambda done_bytes: meanwhile())
+                    transfer.send(session, blob, file, partial(progress, done_bytes))
+                done_bytes += blob.size
 
     def _with_content(self, blob: Blob) -> tuple[Blob, bytes]:
         with self._parts[blob].open() as file:

@@ -5,9 +5,11 @@ and an upload that is started again skips what has arrived.
 """
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
+from itertools import islice
 from typing import IO, Any, NamedTuple
 
 from daemon.api import uploads as api
@@ -34,12 +36,15 @@ Progress = Callable[[int], None]
 PATIENCE_S = 60.0
 _CALL_S = 30.0
 _AGAIN_S = 0.5
-#: a piece should take about this long, so that on a slow link it delays no other request much.
+#: until the response to a piece, so that on a slow link an upload delays no other request much.
 _PIECE_S = 1.0
 _FIRST_PIECE_BYTES = 256 << 10
 _PIECE_BYTES_MIN = 32 << 10
 _QUICKLY_READ_BYTES = 256 << 20
 SMALL_BYTES = _FIRST_PIECE_BYTES
+#: on their way at once, so that the command, the line and the servers work at the same time.
+_WRITES_MAX = 4
+_PASSING = (Unavailable, NotLeader, DeadlineExceeded)
 
 
 class Survey(NamedTuple):
@@ -90,49 +95,89 @@ def send(session: Session, blob: Blob, file: IO[bytes], progress: Progress = lam
     of the blob and the file cannot go back.
     """
     source = _Source(file, blob)
+    writes: deque[_Write] = deque()
     piece_bytes = _FIRST_PIECE_BYTES
     sent_bytes = 0
     offset = 0
+    # the first response says how much the servers have already
+    writes_max = 1
     has_skipped = False
     may_start_over = True
     while True:
-        content = source.read(offset, min(piece_bytes, blob.size - offset))
-        piece = api.Piece(blob=blob, offset=offset, data=pack(content))
-        began_s = time.monotonic()
+        while not writes or (len(writes) < writes_max and offset < blob.size):
+            content = source.read(offset, min(piece_bytes, blob.size - offset))
+            piece = api.Piece(blob=blob, offset=offset, data=pack(content))
+            offset += len(content)
+            sent_bytes += len(piece.data)
+            writes.append(_Write(session, (piece,), ends=(offset,)))
+        write = writes.popleft()
+        (end,) = write.ends
         try:
-            (stored_bytes,) = call(session, api.UPLOAD_WRITE, pieces=(piece,)).offsets
+            (stored_bytes,) = write.offsets()
         except InvalidInput as error:
             # the wrong bytes may be those of an earlier attempt
             if not (error.details.get("reason") == "wrong_digest" and has_skipped and may_start_over):
                 raise
             may_start_over = False
             stored_bytes = 0
-        sent_bytes += len(piece.data)
         progress(stored_bytes)
         if stored_bytes == blob.size:
             return sent_bytes
-        has_skipped = has_skipped or stored_bytes > offset + len(content)
-        offset = stored_bytes
-        piece_bytes = _next_size(piece_bytes, time.monotonic() - began_s)
+        has_skipped = has_skipped or stored_bytes > end
+        if not end <= stored_bytes <= offset:
+            writes.clear()
+            offset = stored_bytes
+        writes_max = _WRITES_MAX
+        piece_bytes = _next_size(piece_bytes, time.monotonic() - write.began_s)
 
 
 def send_small(session: Session, blobs: Iterable[tuple[Blob, bytes]], progress: Progress) -> None:
     """Send many blobs of at most SMALL_BYTES in few requests. `progress` is told the bytes of all of them."""
+    writes: deque[_Write] = deque()
+    done_bytes = 0
+    batches = _batches(blobs)
+    while True:
+        for pieces in islice(batches, _WRITES_MAX - len(writes)):
+            writes.append(_Write(session, pieces, ends=tuple(piece.blob.size for piece in pieces)))
+        if not writes:
+            return
+        done_bytes += sum(writes.popleft().offsets())
+        progress(done_bytes)
+
+
+def _batches(blobs: Iterable[tuple[Blob, bytes]]) -> Iterator[tuple[api.Piece, ...]]:
     pieces: list[api.Piece] = []
     batch_bytes = 0
-    done_bytes = 0
     for blob, content in blobs:
         if len(pieces) == PIECES_MAX or batch_bytes + blob.size > 2 * SMALL_BYTES:
-            call(session, api.UPLOAD_WRITE, pieces=tuple(pieces))
-            done_bytes += batch_bytes
-            progress(done_bytes)
+            yield tuple(pieces)
             pieces = []
             batch_bytes = 0
         pieces.append(api.Piece(blob=blob, data=pack(content)))
         batch_bytes += blob.size
     if pieces:
-        call(session, api.UPLOAD_WRITE, pieces=tuple(pieces))
-        progress(done_bytes + batch_bytes)
+        yield tuple(pieces)
+
+
+class _Write:
+    """A request that travels while others do. `ends`: where its pieces end in their blobs."""
+
+    def __init__(self, session: Session, pieces: tuple[api.Piece, ...], ends: tuple[int, ...]) -> None:
+        self.ends = ends
+        self.began_s = time.monotonic()
+        self._repeat = partial(call, session, api.UPLOAD_WRITE, pieces=pieces)
+        self._response = None
+        with suppress(*_PASSING):
+            self._response = session.begin(api.UPLOAD_WRITE, timeout_s=_CALL_S, pieces=pieces)
+
+    def offsets(self) -> tuple[int, ...]:
+        """Where the blobs continue. It is repeated after a failure, or if it has overtaken an earlier one."""
+        with suppress(*_PASSING):
+            if self._response is not None:
+                offsets = self._response().offsets
+                if all(offset >= end for offset, end in zip(offsets, self.ends, strict=True)):
+                    return offsets
+        return self._repeat().offsets
 
 
 def commit(session: Session, upload: Upload) -> Upload:
@@ -168,7 +213,7 @@ def call[A](session: Session, operation: Operation[Any, A], **fields: Any) -> A:
     while True:
         try:
             return session.call(operation, timeout_s=_CALL_S, **fields)
-        except (Unavailable, NotLeader, DeadlineExceeded) as error:
+        except _PASSING as error:
             details = error.details
             if details.get("reason") in ("disk_full", "missing_blobs") or details.get("too_old"):
                 raise

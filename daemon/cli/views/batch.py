@@ -1,7 +1,6 @@
 """The progress and the outcome of batch work, for people. Pure."""
 
 import shlex
-from collections import deque
 
 from daemon.api.batch import BatchStatus, InputFailure, RunningInput
 from daemon.cli.terminal.text import clean, span
@@ -11,26 +10,9 @@ lazy from daemon.folders.results import OutputFolder
 
 _BAR_CHARS = 24
 #: the pace is that of so many of the latest changes.
-_SAMPLES = 100
 #: of further failures, only the cause is shown.
 _QUOTED_MAX = 20
 _LINES_MAX = 5
-
-
-class Pace:
-    """Estimates the time left. It begins with the first input that ends, so preparing the nodes does not count."""
-
-    def __init__(self) -> None:
-        self._samples: deque[tuple[float, int]] = deque(maxlen=_SAMPLES)
-
-    def seconds_left(self, status: BatchStatus, now_s: float) -> float | None:
-        ended = status.succeeded + status.failed
-        if ended and (not self._samples or self._samples[-1][1] != ended):
-            self._samples.append((now_s, ended))
-        if not self._samples or ended <= self._samples[0][1]:
-            return None
-        first_s, first_ended = self._samples[0]
-        return (status.total - ended) * (now_s - first_s) / (ended - first_ended)
 
 
 def progress_line(status: BatchStatus, seconds_left: float | None) -> str:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from daemon.api.diagnosis import SERVER_DIAGNOSE
@@ -11,7 +12,7 @@ from daemon.http.exchange import CALL_S, Exchange
 from daemon.http.route import route
 from daemon.model.networking.private_network import PairState
 from daemon.nomad_json.write import to_nomad
-lazy from daemon.checkup import check_up
+lazy from daemon.checkup import Response, check_up
 lazy from daemon.health.private_network import pairs_of
 
 _PAIRS_MAX = 200
@@ -26,7 +27,10 @@ async def cluster_status(exchange: Exchange) -> Any:
         request = exchange.request(operation, **{"min_query_index": 0, "prefix": ""} | fields)
         return await exchange.client.call(operation, request, timeout_s=timeout_s)
 
-    return await check_up(ask, everything=exchange.flag("all"))
+    def begin[A](operation: Operation[Any, A], /, **fields: Any) -> Response[A]:
+        return partial(ask, operation, **fields)
+
+    return await check_up(begin, everything=exchange.flag("all"))
 
 
 @route(NETWORK_STATUS)

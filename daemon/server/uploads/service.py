@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 from daemon.aio.scope import Scope
 from daemon.api import uploads as api
@@ -41,6 +42,7 @@ class BlobService:
         self.store = BlobStore(context, BlobFiles(directory), scope, me.name or me.id[:8])
         self.copies = Copies(self.store, log_, *servers, scope)
         self.keeper = Keeper(context, log_, self.store, self.copies)
+        self._in_order: WeakValueDictionary[BlobKey, asyncio.Lock] = WeakValueDictionary()
         scope.keep("uploads", self.keeper.run)
 
     def usage(self, namespace: str) -> Usage:
@@ -76,7 +78,10 @@ class BlobService:
         check_pieces(pieces)
         space = self._context.state.uploads.space(namespace)
         self.usage(namespace).require_room([piece.blob for piece in pieces])
-        return await self._write(space, pieces)
+        # a client sends the next pieces of a blob before this one is stored
+        key = BlobKey(space, pieces[0].blob.digest if pieces else "")
+        async with self._in_order.setdefault(key, asyncio.Lock()):
+            return await self._write(space, pieces)
 
     async def write_result(self, namespace: str, piece: api.Piece) -> int:
         """Like `write`. When it returns the blob's size, a majority of the servers holds the blob."""

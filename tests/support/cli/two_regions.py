@@ -12,6 +12,7 @@ from daemon.cli.connection import connect
 from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.tasks import TaskEvent, TaskState
+from tests.support import begun
 from tests.support.aclkit import add_node
 from tests.support.clusterkit import Network, until
 from tests.support.virtual_time import TestLoop, time_ns
@@ -51,6 +52,8 @@ class TwoRegions:
                 await host.call(api.NODE_UPDATE_ALLOC, api.NodeUpdateAllocRequest(updates=updates, **own))
             # sleep: virtual time
             await asyncio.sleep(0.5)
+
+    begin = begun.begin
 
     def call(self, method, request, *, timeout_s=10.0):
         if method is api.JOB_DEREGISTER:

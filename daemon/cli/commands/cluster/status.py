@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from daemon.api.operation import Operation
-from daemon.checkup import Checkup, check_up
+from daemon.checkup import Checkup, Response, check_up
 from daemon.cli.connection import connect
 from daemon.cli.connection.session import Session
 from daemon.cli.framework import command, json_option, option, settings_of
@@ -50,11 +50,18 @@ def status(everything: bool, as_json: bool) -> int:
 def _check_up(session: Session, *, everything: bool) -> Checkup:
     """A session's calls block, so the coroutine runs to its end in one step, without an event loop."""
 
-    async def ask[A](operation: Operation[Any, A], /, **fields: Any) -> A:
-        return session.call(operation, **fields)
+    def begin[A](operation: Operation[Any, A], /, **fields: Any) -> Response[A]:
+        sent = session.begin(operation, **fields)
+
+        async def response() -> A:
+            return sent()
+
+        return response
 
     try:
-        check_up(ask, everything=everything, local=lambda: local_crashes(session.settings.address)).send(None)
+        check_up(begin, everything=everything, local=lambda: local_crashes(session.settings.address)).send(
+            None
+        )
     except StopIteration as end:
         checkup: Checkup = end.value
         return checkup

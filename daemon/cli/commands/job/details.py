@@ -7,9 +7,9 @@ import shlex
 import time
 from typing import Any
 
-from daemon.api.allocs import EVAL_GET, EVAL_LIST
+from daemon.api.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
 from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
-from daemon.api.jobs import JOB_GET
+from daemon.api.jobs import JOB_GET, JobResponse
 from daemon.cli.commands.job import launches as job_launches
 from daemon.cli.connection.session import Session
 from daemon.cli.lookup import targets
@@ -18,11 +18,31 @@ from daemon.cli.views import jobs as view
 from daemon.cli.views import launches as launch_view
 from daemon.cli.views import runs as run_view
 from daemon.cli.views.failures import recent
+from daemon.model.alloc import Allocation
 from daemon.model.errors import EncampError
+from daemon.model.releases.deployment import Deployment
+from daemon.model.scheduling.evaluation import Evaluation
 lazy from daemon.api.rollouts import ROLLOUT_GET
 lazy from daemon.cli.following import rollout
 lazy from daemon.cli.views import deployments as deployment_view
 lazy from daemon.cli.views.metrics import failures
+
+
+def _read(
+    session: Session, job_id: str, namespace: str
+) -> tuple[JobResponse, list[Allocation], list[Evaluation], Deployment | None]:
+    with session.reading():
+        job = session.begin(JOB_GET, id=job_id, namespace=namespace)
+        latest = session.begin(JOB_LATEST_DEPLOYMENT, id=job_id, namespace=namespace)
+        for method in (ALLOC_LIST, EVAL_LIST):
+            session.begin_page(method, job=job_id, namespace=namespace)
+        pages = session.pages(EVAL_LIST, job=job_id, namespace=namespace)
+        return (
+            job(),
+            session.allocations(job=job_id, namespace=namespace),
+            [each for page in pages for each in page.evaluations],
+            latest().deployment,
+        )
 
 
 def show(
@@ -38,11 +58,8 @@ def show(
     """Print the job that the user typed. Raises: EncampError."""
     stub, group = targets.locate(session, typed)
     at: dict[str, Any] = {"namespace": stub.namespace}
-    answer = session.call(JOB_GET, id=stub.id, **at)
-    allocs = session.allocations(job=stub.id, **at)
+    answer, allocs, evals, latest = _read(session, stub.id, **at)
     allocs = [alloc for alloc in allocs if group in ("", alloc.task_group)]
-    evals = [each for page in session.pages(EVAL_LIST, job=stub.id, **at) for each in page.evaluations]
-    latest = session.call(JOB_LATEST_DEPLOYMENT, id=stub.id, **at).deployment
     console = session.console
     if as_json:
         whole = {

@@ -25,7 +25,7 @@ from daemon.cli.logs.options import (
     split_count,
     timestamps_option,
 )
-from daemon.cli.lookup import alloc_choice
+from daemon.cli.lookup import alloc_choice, targets
 from daemon.cli.project_folder import job_argument
 from daemon.cli.terminal.text import clean, paint
 from daemon.model.alloc import Allocation
@@ -88,10 +88,16 @@ def logs(session: Session, /, job: str, tail: bool, **wishes: Any) -> None:
 
 def show(session: Session, typed: str, group: str, **wishes: Any) -> None:
     """Print the logs of JOB or JOB/GROUP. `wishes`: the other options of the command."""
-    job_id, namespace, group = archived.locate(session, typed, group)
-    if not typed.startswith(job_id):
-        session.console.note(clean(f'Showing the job "{job_id}"'))
-    _Logs(session, job_id, namespace, group=group, **wishes).run()
+    with session.reading():
+        targets.ask_ahead(session, typed, allocations=True)
+        job_id, namespace, group = archived.locate(session, typed, group)
+        if not typed.startswith(job_id):
+            session.console.note(clean(f'Showing the job "{job_id}"'))
+        logs = _Logs(session, job_id, namespace, group=group, **wishes)
+        if logs.search():
+            return
+        started = logs.find()
+    logs.print_all(started)
 
 
 class _Logs:
@@ -152,13 +158,19 @@ class _Logs:
         #: outputs that were lost with their allocation, which may return, and the requests for their rest.
         self._lost: dict[tuple[str, str, str], dict[str, Any]] = {}
 
-    def run(self) -> None:
-        """Print all output that matches the options."""
+    def search(self) -> bool:
+        """Whether the nodes have found the lines, which are printed then."""
+        if self._follow or self._pattern is None or self._wishes["lines"] is not None:
+            return False
+        return self._search_on_nodes(self._pattern)
+
+    def find(self) -> list[Source]:
         if self._follow:
             self._prepare_to_follow()
-        elif self._pattern and self._wishes["lines"] is None and self._search_on_nodes(self._pattern):
-            return
-        started = self._first_targets()
+        return self._first_targets()
+
+    def print_all(self, started: list[Source]) -> None:
+        """Print all output that matches the options."""
         if not started and not self._follows_launches:
             self._explain_absence()
         elif self._follow:
@@ -377,8 +389,8 @@ class _Logs:
                     ]
         return list(filter(self._is_wanted, found))
 
-    def _open(self, targets: list[Source]) -> None:
-        for source in targets:
+    def _open(self, sources: list[Source]) -> None:
+        for source in sources:
             self._seen.add(source.key)
             at: dict[str, Any] = source.request | {"namespace": self._namespace}
             # one wait is enough for all nodes, however many are down; followed logs are tried again anyway

@@ -31,6 +31,7 @@ def plan(file: str, diff: bool, json_output: bool, verbose: bool, **given: Any) 
     Exits 0 when no allocation would change, 1 when some would be created, destroyed or moved, or could not be placed,
     and 255 on an error.
     """
+    connect.share()
     settings = current_settings()
     console = current_console()
     options = ReleaseOptions(

@@ -91,6 +91,7 @@ def run(
     submitted, and the rest is placed when capacity becomes available. Exits 2 too when a route needs an operator's
     step. Exits 1 on any other failure, and 130 after Ctrl-C, which leaves the job submitted.
     """
+    connect.share()
     settings = current_settings()
     console = current_console()
     console.progress_to_stderr = bool(wishes["json_output"])

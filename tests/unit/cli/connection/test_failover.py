@@ -1,5 +1,6 @@
 """Which requests of a command go to the next server."""
 
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -39,7 +40,7 @@ def test_a_request_is_sent_again_only_if_it_cannot_take_effect_twice(
 
         if address == "dead":
             raise Unavailable("")
-        return SimpleNamespace(address=address, call=call, close=list)
+        return SimpleNamespace(address=address, begin=partial(partial, call), close=list)
 
     connection = failover.FailoverConnection(["dead", "dying", "alive"], Settings(), open_one)
     if is_resent:
@@ -51,3 +52,19 @@ def test_a_request_is_sent_again_only_if_it_cannot_take_effect_twice(
         with pytest.raises(type(error)):
             connection.call(operation, least_request(operation, "x"))
         assert list(sent) == ["dying"]
+
+
+def test_requests_that_were_lost_together_go_to_the_same_next_server(monkeypatch):
+    monkeypatch.setattr(failover, "_PAUSE_S", 0)
+
+    def open_one(address, timeout_s):
+        def call(method, request, timeout_s):
+            if address == "dying":
+                raise LOST
+            return address
+
+        return SimpleNamespace(address=address, begin=partial(partial, call), close=list)
+
+    connection = failover.FailoverConnection(["dying", "second", "third"], Settings(), open_one)
+    responses = [connection.begin(api.JOB_LIST, least_request(api.JOB_LIST, "x")) for _ in range(3)]
+    assert [response() for response in responses] == ["second"] * 3

@@ -117,7 +117,7 @@ def test_a_question_that_waits_for_news_is_not_called_late_before_its_time(
 
     monkeypatch.setattr(console, "_is_terminal", lambda _stream: True)
     monkeypatch.setattr(console.threading, "Timer", timer)
-    agent = SimpleNamespace(call=lambda *_, **__: AllocListResponse())
+    agent = SimpleNamespace(begin=lambda *_, **__: AllocListResponse)
     session = Session(agent, Settings(), console.Console())  # type: ignore[arg-type]
     session.call(ALLOC_LIST)
     session.call(ALLOC_LIST, max_query_time_ns=3 * S)

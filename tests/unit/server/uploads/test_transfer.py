@@ -1,10 +1,13 @@
 """What a client sees when it uploads."""
 
 import errno
+import functools
 import io
 import json
 import os
+import random
 import stat
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -12,7 +15,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.cli.uploads import transfer
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
-from daemon.model.storage.upload import Blob
+from daemon.model.storage.upload import Blob, digest_of
 from daemon.rpc.pieces import pack
 from tests.support.uploadkit import blob_of, fill_disks, image_of, noise, push
 
@@ -81,7 +84,7 @@ def test_a_cut_stream_stores_nothing_and_is_resumed_after_a_restart(servers, reo
     assert set(transfer.lost_digests(refusal.value)) == {blob.digest for blob in contents}
     assert servers.listed().uploads == ()
     servers.run(servers.leader.restart())
-    assert transfer.send(session, blob_of(layer), reopen(layer)) < 3 * MB
+    assert transfer.send(session, blob_of(layer), reopen(layer)) < 4 * MB
     assert servers.holders(blob_of(layer)) == ["a"]
 
 
@@ -254,3 +257,24 @@ def test_a_full_leader_yields_only_if_a_majority_has_room(servers, monkeypatch):
     full &= {first.name}
     push(session, noise(2 * MB))
     assert len(servers.listed().uploads) == 1
+
+
+def test_pieces_that_overtake_each_other_are_stored_from_a_pipe(servers, monkeypatch):
+    servers.start(1)
+    content = random.Random(1).randbytes(9 << 20)
+    blob = Blob(digest=digest_of(content), size=len(content))
+    waiting = []
+
+    def begin(method, request, **options):
+        waiting.append(response := functools.cache(lambda: servers.call(method, request, **options)))
+
+        def after_the_later_ones():
+            while waiting:
+                waiting.pop()()
+            return response()
+
+        return after_the_later_ones
+
+    monkeypatch.setattr(servers, "begin", begin)
+    transfer.send(servers.session(), blob, SimpleNamespace(read=io.BytesIO(content).read))
+    assert servers.path(servers.leader, blob).read_bytes() == content
