@@ -11,6 +11,7 @@ WORKLOADS = (
     "everyday",
     "deploy",
     "access",
+    "laptop",
     "network",
     "database",
     "beside",
