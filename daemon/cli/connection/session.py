@@ -102,8 +102,8 @@ class _Known:
     """What the sessions on one connection need not ask again."""
 
     def __init__(self) -> None:
-        #: it only rises.
-        self.feature_level = 1
+        #: by region. They only rise.
+        self.feature_levels: dict[str, int] = {}
         #: for each open block of `Session.reading`: what was begun in it.
         self.blocks: list[list[_Read]] = []
 
@@ -230,13 +230,14 @@ class Session:
         Raises: Unavailable, naming the field.
         """
         needed = newest(request)
-        if needed.level <= self._known.feature_level:
+        if needed.level <= self._known.feature_levels.get(self.settings.region, 1):
             return
         try:
-            level = self._known.feature_level = self.call(SERVER_MEMBERS).feature_level
+            level = self.call(SERVER_MEMBERS).feature_level
         except PermissionDenied:
             # only servers with ACLs refuse this, and each of them checks the level itself
             return
+        self._known.feature_levels[self.settings.region] = level
         if level < needed.level:
             raise Unavailable(
                 f"{needed.place} was not sent: not every server can read it yet; {self._upgrade_advice()}"

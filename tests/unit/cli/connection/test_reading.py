@@ -1,8 +1,11 @@
 """Which requests a session sends, and when."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from daemon.api import catalog as api
+from daemon.cli.connection import session as sessions
 from daemon.cli.connection.session import Session
 from daemon.cli.connection.settings import Settings
 from daemon.cli.terminal.console import Console
@@ -63,3 +66,15 @@ def test_a_read_that_has_failed_is_sent_again(agent, session):
             session.call(api.JOB_GET, id="a")
         agent.is_away = False
         assert session.call(api.JOB_GET, id="a") == 2
+
+
+def test_the_level_of_one_region_says_nothing_about_another(monkeypatch):
+    def begin(method, request, timeout_s):
+        return lambda: SimpleNamespace(feature_level=7 if request.region == "east" else 6, servers=())
+
+    monkeypatch.setattr(sessions, "newest", lambda _: SimpleNamespace(level=7, place="a field"))
+    monkeypatch.setattr(Session, "_upgrade_advice", lambda _: "upgrade")
+    session = Session(SimpleNamespace(begin=begin), Settings(), Console())
+    session.within("", "east").call(api.JOB_DEREGISTER, id="a")
+    with pytest.raises(Unavailable, match="a field was not sent"):
+        session.within("", "west").call(api.JOB_DEREGISTER, id="a")
