@@ -61,13 +61,10 @@ def restorable_from_ns(state: State, row: Database, wall_ns: int) -> int:
 
 def earlier_from_ns(state: State, row: Database, wall_ns: int) -> int:
     """The time of day of the first base backup from before a restore or a gap, whose log is kept; 0: there is none."""
-    volume = archived_volume(state, row)
-    kept = _kept(base_backups(state, volume), wall_ns) if volume is not None else []
-    return (
-        kept[0].time_ns
-        if volume is not None and kept and kept[0] not in _continued(state, row, volume)
-        else 0
-    )
+    if (volume := archived_volume(state, row)) is None:
+        return 0
+    kept = _kept(base_backups(state, volume), wall_ns)
+    return kept[0].time_ns if kept and kept[0] not in _continued(state, row, volume) else 0
 
 
 def base_for(state: State, volume: DynamicVolume, at_ns: int, wall_ns: int) -> Snapshot:

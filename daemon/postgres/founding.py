@@ -8,18 +8,12 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from daemon.model.errors import InvalidInput
-from daemon.postgres import volume
+from daemon.postgres import roles, volume
 from daemon.postgres.first_process import has_ended
 from daemon.postgres.image import Image, as_arguments
 from daemon.postgres.presence import Presence
 
-_FOR_ROLES = {
-    "exit_on_error": "on",
-    "default_transaction_read_only": "off",
-    "log_statement": "none",
-    "log_min_error_statement": "panic",
-    "log_min_duration_statement": "-1",
-}
+_FOR_ROLES = {"exit_on_error": "on", "default_transaction_read_only": "off", **roles.QUIET}
 
 
 def create(image: Image, presence: Presence) -> None:

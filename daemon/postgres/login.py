@@ -35,9 +35,9 @@ def _setting(name: str) -> str:
 def apply_login(login: Login, as_admin: Mapping[str, Any]) -> None:
     """On a primary. If a failover loses the change, the next one repeats it. Raises: psycopg.Error."""
     with psycopg.connect(**as_admin, client_encoding="UTF8") as connection:
-        connection.execute(
-            "SET TRANSACTION READ WRITE; SET synchronous_commit = local; SET log_statement = none"
-        )
+        connection.execute("SET TRANSACTION READ WRITE")
+        for name, value in (roles.QUIET | {"synchronous_commit": "local"}).items():
+            connection.execute("SELECT set_config(%s, %s, false)", [name, value])
         found = connection.execute(
             "SELECT rolpassword, shobj_description(%s::regrole, 'pg_authid') FROM pg_authid WHERE rolname = %s",
             [roles.ADMIN, login.user],

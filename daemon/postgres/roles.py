@@ -9,6 +9,8 @@ import re
 #: Patroni's superuser.
 ADMIN = "encamp_admin"
 REPLICATION = "encamp_replication"
+#: settings that keep a verifier out of the server's log.
+QUIET = {"log_statement": "none", "log_min_error_statement": "panic", "log_min_duration_statement": "-1"}
 #: these stand before the user's own rules. Members ask each other's state in the database `postgres`.
 ACCESS_RULES = f"""\
 local all {ADMIN} scram-sha-256
