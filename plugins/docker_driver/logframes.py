@@ -45,9 +45,6 @@ class Message(msgspec.Struct, frozen=True, gc=False):
     stamp: str
     data: bytes
 
-    def is_before(self, position: Position) -> bool:
-        return bool(self.stamp) and stamp_to_ns(self.stamp) <= position.since_ns()
-
 
 class Seen(msgspec.Struct, frozen=True):
     """How far one stream is written: the last time, and the number of messages with that time."""
@@ -66,17 +63,14 @@ class Position(msgspec.Struct, frozen=True):
 
     def since(self) -> str:
         """The engine's `since` for a resumed stream: `SECONDS.NANOSECONDS`, empty for the beginning."""
-        seconds, fraction_ns = divmod(self.since_ns(), 10**9)
-        return f"{seconds}.{fraction_ns:09d}" if seconds else ""
-
-    def since_ns(self) -> int:
-        """Nothing earlier is new; 0: all is. A stream that has been quiet for long does not hold it back."""
         streams = [seen for seen in (self.stdout, self.stderr) if seen.stamp]
         if not streams:
-            return 0
+            return ""
+        # a stream that has been quiet for long does not hold it back
         settled_ns = max(stamp_to_ns(seen.stamp) for seen in streams) - _DISORDER_NS
         ends_ns = (max(stamp_to_ns(seen.stamp), settled_ns if seen.is_whole else 0) for seen in streams)
-        return min(ends_ns) - _OVERLAP_NS
+        seconds, fraction_ns = divmod(min(ends_ns) - _OVERLAP_NS, 10**9)
+        return f"{seconds}.{fraction_ns:09d}"
 
 
 def stamp_to_ns(stamp: str) -> int:

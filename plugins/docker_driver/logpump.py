@@ -1,14 +1,14 @@
 """Copies a container's output into the task's rotated log files, and continues at the same place after a break.
 
-Theory: the engine itself keeps a task's recent output (by default 100 MB). So the pump can catch up after
+Theory: the engine itself keeps a task's recent output (by default five files of 20 MB). So the pump can catch up after
 the agent or the engine was down. It writes the bytes first and then the position, with one small write into a file that
 stays open. A kill between the two repeats one batch (64 KiB at most), and loses nothing. Output that the engine has
 deleted before it was read is lost; the task's events report this if it can be detected.
 
 A full disk or a power loss can leave a torn record in the engine's file, at which every read from the beginning fails.
 Docker 28 reports no error: it ends every stream at that record, although the container runs. The pump then attaches to
-the container, and copies its output as it comes. It never asks Docker for the last messages: reading backwards across
-such a record can crash Docker 20.10, and with it every container.
+the container, and copies its output as it comes. It never asks for the last messages: reading backwards across such a
+record can crash Docker 20.10, and with it every container. Podman 4 garbles the lines that it has stored in pieces.
 
 Not here: the format of a stream (logframes).
 """
@@ -27,7 +27,6 @@ from typing import Final
 import msgspec
 
 from plugins.docker_driver.engine import Engine, pauses
-from plugins.docker_driver.facts import is_podman
 from plugins.docker_driver.logframes import (
     FrameError,
     FrameReader,
@@ -50,10 +49,9 @@ ENDED_PAUSE_S: Final = 0.25
 FOLLOW_GRACE_S: Final = 1.0
 #: how long the output of an old engine collects before it is read, so that a busy task needs few reads.
 BELL_PAUSE_S: Final = 0.2
-#: after a slow read, the pause is as long as that was, up to this.
-BELL_PAUSE_MAX_S: Final = 1.0
-#: how many of its last messages Podman is asked for, one after the other, before it reads its whole file.
-TAILS: Final = (200, 4_000)
+#: the engine rests for this multiple of a read's duration, up to a limit: it reads a long log from its beginning.
+BELL_REST_READINGS: Final = 4
+BELL_REST_MAX_S: Final = 3.0
 #: shortest time before a task's events repeat that output is lost, or that the engine has reported an error.
 TELL_AGAIN_S: Final = 600.0
 #: how long a pump that is closed waits for the write in progress.
@@ -71,10 +69,6 @@ async def _ring(stream: EngineStream, bell: asyncio.Event) -> None:
     """Discard the data, and set the event whenever data has come."""
     while await stream.read():
         bell.set()
-
-
-class _TooShortError(Exception):
-    """The last messages may not reach back to the position."""
 
 
 class PositionFile:
@@ -226,7 +220,7 @@ class LogPump:
     async def _copy(self, resume: Resume) -> None:
         """Copy everything from the position to the container's end, or until the stream breaks."""
         if self._ended.is_set():
-            await self._read_stored(resume)
+            await self._read(resume, follow=False)
         elif await self.engine.follows_rotation():
             await self._read(resume, follow=True)
         else:
@@ -236,7 +230,7 @@ class LogPump:
         """Follow an engine whose log stream skips or repeats output: an old Docker, or Podman.
 
         That stream only signals new output. After each signal, the pump reads what the engine has stored, which is
-        exact. This is for those engines only, because each read costs the engine some time.
+        exact. This is for those engines only, because each read starts at the beginning of the engine's file.
         """
         bell = asyncio.Event()
         async with self._open(resume, follow=True) as stream:
@@ -247,45 +241,35 @@ class LogPump:
                 while not ringing.done():
                     bell.clear()
                     began_s = loop.time()
-                    await self._read_stored(resume)
-                    pause_s = min(max(BELL_PAUSE_S, loop.time() - began_s), BELL_PAUSE_MAX_S)
+                    await self._read(resume, follow=False)
+                    ended_s = loop.time()
+                    rested_s = ended_s + min(BELL_REST_READINGS * (ended_s - began_s), BELL_REST_MAX_S)
                     waiter = asyncio.create_task(bell.wait(), name="docker log bell wait")
                     await asyncio.wait([ringing, waiter], return_when=asyncio.FIRST_COMPLETED)
                     waiter.cancel()
                     await asyncio.wait([waiter])
-                    await asyncio.wait([ringing], timeout=pause_s)
+                    await asyncio.wait([ringing], timeout=max(BELL_PAUSE_S, rested_s - loop.time()))
             finally:
                 ringing.cancel()
                 await asyncio.wait([ringing])
         if not ringing.cancelled() and (error := ringing.exception()) is not None:
             raise error
-        await self._read_stored(resume)
+        await self._read(resume, follow=False)
 
-    async def _read_stored(self, resume: Resume) -> None:
-        """Docker skips its compressed files that are too old. Podman has one file, which it can read from its end."""
-        for tail in TAILS if resume.position.since() and is_podman(await self.engine.info()) else ():
-            with suppress(_TooShortError):
-                return await self._read(resume, follow=False, tail=tail)
-        return await self._read(resume, follow=False)
-
-    def _open(
-        self, resume: Resume, *, follow: bool, tail: int = 0
-    ) -> AbstractAsyncContextManager[EngineStream]:
+    def _open(self, resume: Resume, *, follow: bool) -> AbstractAsyncContextManager[EngineStream]:
         query: dict[str, str | int] = {"stdout": 1, "stderr": 1, "timestamps": 1, "follow": int(follow)}
-        if tail:
-            query["tail"] = tail
-        elif since := resume.position.since():
+        since = resume.position.since()
+        if since:
             query["since"] = since
         path = f"/containers/{self.container}/logs"
         return self.engine.stream("GET", path, query=query, answer_timeout_s=None)
 
-    async def _read(self, resume: Resume, *, follow: bool, tail: int = 0) -> None:
-        """Copy one stream from the position to its end. With `tail`, it may raise _TooShortError instead."""
+    async def _read(self, resume: Resume, *, follow: bool) -> None:
+        """Copy one stream from the position to its end."""
         again = Resume(resume.position)
         reader = LineReader() if self.tty else FrameReader()
         bucket = Bucket(self.logs.rate_limit_bytes, asyncio.get_running_loop().time())
-        is_in_doubt = bool(tail)
-        async with self._open(resume, follow=follow, tail=tail) as stream:
+        async with self._open(resume, follow=follow) as stream:
             if follow:
                 self._stream = stream
             while True:
@@ -293,10 +277,6 @@ class LogPump:
                 messages = reader.feed(chunk) if chunk else reader.finish()
                 if not chunk and messages and (self._abandoned or await self._is_running()):
                     return  # the connection broke inside a line, which will come again
-                if is_in_doubt and (messages or not chunk):
-                    if not (messages and messages[0].is_before(resume.position)):
-                        raise _TooShortError
-                    is_in_doubt = False
                 fresh = again.accept(messages)
                 if again.gap:
                     await self._store({messages[0].stream: GAP_LINE}, Resume(resume.position))
