@@ -206,7 +206,8 @@ class ServiceHook:
         task = placed.group.task(task_name) if placed is not None else None
         if placed is None or task is None:
             return False
-        if not (task.image_pin.volumes if task.image_pin is not None else task.volume_mounts):
+        volumes = task.image_pin.volumes if task.image_pin is not None else task.volume_mounts
+        if not volumes:
             return False
         if placed.network is not None:
             return not await is_listening(placed.network.namespace, 0)
