@@ -41,7 +41,7 @@ def _locate(session: Session, typed: str) -> dict[str, Any]:
 def status(session: Session, target: str, as_json: bool) -> int:
     """Show the primary and the standbys of a database, and whether a failover would lose anything.
 
-    Exits 2 if it takes no writes, lacks a standby that could take over without a loss, or its archive is failing.
+    Exits 2 if it takes no writes, a standby that it asks for cannot take over safely, or its archive is failing.
     """
     databases = session.call(api.DATABASE_STATUS, **_locate(session, target)).databases
     session.show(databases, views.status(databases), as_json=as_json)

@@ -72,7 +72,7 @@ def shared() -> Iterator[None]:
 
 
 def share() -> None:
-    """The same for the rest of the command."""
+    """Share the connections of sessions until the command ends."""
     # `ExitStack.enter_context` would import `inspect`, which is slow
     block = shared()
     block.__enter__()
