@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import os
 import shutil
 import statistics
 import subprocess
@@ -14,6 +15,7 @@ from pathlib import Path
 
 from tests import ROOT
 from tests.chaos import installation, network
+from tests.chaos.engine import MachineEngine
 from tests.chaos.machine import Machine
 from tests.chaos.programs import at_once, run
 from tests.chaos.sandbox import WORK, sandboxed
@@ -23,7 +25,9 @@ from tests.meta.bench.everyday.private_network import PRIVATE_NETWORK
 from tests.meta.bench.everyday.products import FILES, PEERS, PRODUCTS, SHARE, Encamp
 from tests.meta.bench.everyday.shipping import SHIPPING
 from tests.meta.bench.everyday.work import WORKLOADS
+from tests.meta.bench.http_api import CACHE
 from tests.meta.bench.report import Figure
+from tests.support import engines
 from tests.support.images import busybox_tar
 
 _PACKAGES = (
@@ -40,6 +44,12 @@ def main():
     parser.add_argument("--repeats", type=int, default=1)
     parser.add_argument("--products", nargs="+", choices=list(PRODUCTS), default=list(PRODUCTS))
     parser.add_argument("--work", nargs="+", choices=list(_ALL), default=list(WORKLOADS))
+    parser.add_argument(
+        "--engine", choices=("docker28", "docker20"), default=os.environ.get("ENGINE") or "docker28"
+    )
+    parser.add_argument(
+        "--encamp", default=os.environ.get("ENCAMP"), help="a revision to measure, in place of the checkout"
+    )
     parser.add_argument("--out", type=_absolute, help="write the figures to this file")
     parser.add_argument("--journals", type=_absolute, help="write the machines' logs into this directory")
     options = parser.parse_args()
@@ -57,24 +67,30 @@ def main():
             "conda-forge",
         )
         run(*create, "nomad=1", "docker-compose", timeout_s=1200)
-    installed = installation.find(str(Encamp.program), PEERS)
+    installed = installation.find(options.encamp or str(Encamp.program), CACHE / "chaos")
     installed.directories.append(PEERS)
-    return sandboxed(partial(_measure_all, options, installed))
+    Encamp.program = installed.command
+    engine = engines.named(options.engine)
+    engines.install(engine, CACHE)
+    new_machine = partial(
+        Machine, directory=WORK, installation=installed, engine=MachineEngine(engine, CACHE)
+    )
+    return sandboxed(lambda cgroup: _measure_all(options, partial(new_machine, cgroup=cgroup)))
 
 
 def _absolute(text):
     return Path(text).absolute()
 
 
-def _measure_all(options, installed, cgroup):
+def _measure_all(options, new_machine):
     network.create()
     shutil.copytree(FILES, SHARE)
     (SHARE / "image.tar").write_bytes(busybox_tar())
     run("tar", "-rf", SHARE / "image.tar", "-C", FILES, "serve.sh")
     samples = defaultdict(lambda: defaultdict(list))
     for name in options.products * options.repeats:
-        with _machines(name, installed, cgroup, options) as machines:
-            product = PRODUCTS[name](machines, partial(_spare_machine, installed, cgroup))
+        with _machines(name, new_machine, options) as machines:
+            product = PRODUCTS[name](machines, partial(_spare_machine, new_machine))
             product.set_up()
             for work in (work for work in _ALL if work in options.work and work in product.workloads):
                 for row, value, *peer in _ALL[work](product):
@@ -87,8 +103,8 @@ def _measure_all(options, installed, cgroup):
 
 
 @contextmanager
-def _machines(name, installed, cgroup, options):
-    machines = [Machine(number, WORK, cgroup, installed) for number in network.MACHINES]
+def _machines(name, new_machine, options):
+    machines = list(map(new_machine, network.MACHINES))
     try:
         at_once(partial(_prepare, has_registry="change" in options.work), machines)
         yield machines
@@ -100,8 +116,8 @@ def _machines(name, installed, cgroup, options):
 
 
 @contextmanager
-def _spare_machine(installed, cgroup):
-    machine = Machine(len(network.MACHINES) + 1, WORK, cgroup, installed)
+def _spare_machine(new_machine):
+    machine = new_machine(len(network.MACHINES) + 1)
     try:
         _prepare(machine)
         yield machine
@@ -113,6 +129,8 @@ def _prepare(machine, *, has_registry=False):
     if not has_registry:
         # otherwise Swarm would ask a registry for the image before each start
         (machine.root_disk.place / "etc/default/docker").write_text("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1\n")
+    (machine.root_disk.place / "root/.docker").mkdir()
+    (machine.root_disk.place / "root/.docker/config.json").write_text(machine.engine.docker_config())
     machine.boot()
     machine.run("systemctl", "start", "docker")
     machine.run("docker", "import", "--change", 'CMD ["/serve.sh"]', "image.tar", "web:1")

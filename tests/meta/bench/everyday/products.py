@@ -40,6 +40,17 @@ class Service(NamedTuple):
     machine: str = ""
 
 
+class Checks(NamedTuple):
+    name: str
+    compose_key: str
+    #: for Swarm, 0 stands for its default.
+    interval: str
+
+
+EVERY_SECOND = Checks("checks every second", "interval: 1s", "1s")
+BY_DEFAULT = Checks("default checks", "", "0s")
+
+
 def fill_in(name, /, **values):
     (SHARE / name).write_text(Template((FILES / name).read_text()).safe_substitute(values))
 
@@ -103,8 +114,9 @@ class Encamp(_WithJobFiles):
             self.command(f"context import {invitation}", machine)
             yield machine
 
-    def ship(self, laptop):
-        shutil.copy(FILES / "app.yaml", SHARE / "app/compose.yaml")
+    def ship(self, laptop, checks):
+        fill_in("app.yaml", interval=checks.compose_key)
+        shutil.move(SHARE / "app.yaml", SHARE / "app/compose.yaml")
         self.command("deploy app", laptop)
 
     def response_s(self, machine):
@@ -172,13 +184,14 @@ class Swarm(_Product):
         self.machines[0].run("docker", "service", "create", *options, "web:1", timeout_s=420)
         self._has_service = True
 
-    def ship(self, laptop):
+    def ship(self, laptop, checks):
         """Both replicas are on one machine, as those of a Compose project are."""
         image = f"{REGISTRY}/app"
         self.command(f"build --quiet --tag {image} app", laptop)
         self.command(f"push --quiet {image}", laptop)
+        interval = f"--health-interval={checks.interval}"
         if self._has_service:
-            self.command(f"service update --quiet --image {image} app")
+            self.command(f"service update --quiet --image {image} {interval} app")
             return
         options = (
             "--quiet --name app --replicas 2 --constraint node.hostname==m2 --publish=mode=host,target=8080"
@@ -186,7 +199,7 @@ class Swarm(_Product):
         check = (
             "--health-cmd",
             "wget -qO /dev/null 127.0.0.1:8080",
-            "--health-interval=1s",
+            interval,
             "--health-timeout=5s",
         )
         self.machines[0].run("docker", "service", "create", *options.split(), *check, image, timeout_s=420)

@@ -9,11 +9,12 @@ from pathlib import Path
 from tests.chaos.programs import pause
 from tests.chaos.registry import registry_for
 from tests.meta.bench.everyday.client import wait_for_instances
-from tests.meta.bench.everyday.products import SHARE
+from tests.meta.bench.everyday.products import BY_DEFAULT, EVERY_SECOND, SHARE
 from tests.meta.bench.everyday.work import Row, timed
 
 _CHANGE = Row("ship one line", "s", "in an image of 500 MB, from the command until both replicas serve it")
 _COMMAND = Row("ship one line, whole command", "s", "until the commands report success")
+_BY_DEFAULT = Row("ship one line, default checks", "s", "until both replicas serve it")
 _SENT = Row("ship one line, sent", "MB", "all that leaves the developer's machine")
 _FIRST = Row("ship 500 MB", "s", "the first deployment, until both replicas serve it")
 _UPLOAD = Row("upload 2 GB", "s", "random bytes, to three servers")
@@ -38,15 +39,19 @@ def change(product):
         # programs and libraries, which compress as those of real images do
         laptop.shell("tar cf - /usr/lib /usr/bin 2>/dev/null | head -c 500000000 >app/large")
         samples = []
-        for version in range(_CHANGES + 1):
+        for version, checks in enumerate([*[EVERY_SECOND] * (1 + _CHANGES), BY_DEFAULT]):
             (folder / "start.sh").write_text(f"VERSION={version} exec /serve.sh\n")
             before_mb = _sent_mb(laptop)
             wait = partial(wait_for_instances, product.machines, version, 2, reads_maps=True)
-            samples.append((*timed(partial(product.ship, laptop), wait), _sent_mb(laptop) - before_mb))
+            samples.append(
+                (*timed(partial(product.ship, laptop, checks), wait), _sent_mb(laptop) - before_mb)
+            )
             pause(5)
     (folder / "large").unlink()
-    yield _FIRST, samples[0][0]
-    for row, values in zip((_CHANGE, _COMMAND, _SENT), zip(*samples[1:], strict=True), strict=True):
+    first, *changes, by_default = samples
+    yield _FIRST, first[0]
+    yield _BY_DEFAULT, by_default[0]
+    for row, values in zip((_CHANGE, _COMMAND, _SENT), zip(*changes, strict=True), strict=True):
         yield row, statistics.median(values)
 
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from tests.chaos.machine import Machine
 from tests.chaos.programs import at_once, expect, pause
 from tests.meta.bench.everyday.client import wait_for_instances
-from tests.meta.bench.everyday.products import Service, fill_in
+from tests.meta.bench.everyday.products import BY_DEFAULT, EVERY_SECOND, Service, fill_in
 from tests.meta.bench.memory import resident_mb
 
 
@@ -78,12 +78,12 @@ def start(product):
 
 
 def compose(product):
-    for check_s, (peer, command) in itertools.product((1, 10), product.project_commands):
+    for checks, (peer, command) in itertools.product((EVERY_SECOND, BY_DEFAULT), product.project_commands):
         for version, verb in enumerate(("start", "update")):
-            fill_in("compose.yaml", version=version, check_s=check_s)
+            fill_in("compose.yaml", version=version, interval=checks.compose_key)
             wait = partial(wait_for_instances, product.machines, version, len(_PROJECT_PORTS), _PROJECT_PORTS)
             responding_s, command_s = timed(partial(product.command, command), wait)
-            name = f"{verb} a Compose project with checks every {check_s} s"
+            name = f"{verb} a Compose project with {checks.name}"
             yield Row(name, "s", "until its six services respond"), responding_s, peer
             yield Row(f"{name}, whole command", "s", "until the command reports success"), command_s, peer
         product.remove_project()

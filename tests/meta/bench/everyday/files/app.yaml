@@ -5,5 +5,5 @@ services:
     deploy: {replicas: 2}
     healthcheck:
       test: wget -qO /dev/null 127.0.0.1:8080
-      interval: 1s
+      $interval
       timeout: 5s

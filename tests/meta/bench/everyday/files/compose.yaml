@@ -7,7 +7,7 @@ x-service: &service
     VERSION: "$version"
   healthcheck:
     test: [CMD, wget, -qO, /dev/null, "127.0.0.1:8080"]
-    interval: ${check_s}s
+    $interval
     timeout: 5s
 
 services:
