@@ -71,6 +71,18 @@ def memfd_create(name: str) -> int:
     return _checked(_libc.memfd_create(name.encode(), _MFD_CLOEXEC))
 
 
+def inotify_init() -> int:
+    return _checked(_libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
+
+
+def inotify_add_watch(fd: int, path: str, mask: int) -> int:
+    return _checked(_libc.inotify_add_watch(fd, os.fsencode(path), ctypes.c_uint32(mask)), path)
+
+
+def inotify_rm_watch(fd: int, watch: int) -> None:
+    _checked(_libc.inotify_rm_watch(fd, watch))
+
+
 def malloc_trim() -> None:
     """Return the free memory of the C heap to the kernel. Only glibc has this function, and needs it."""
     if hasattr(_libc, "malloc_trim"):

@@ -84,6 +84,7 @@ from plugins.driver import (
 )
 from plugins.image_names import split_image
 from plugins.images import ImageOwner
+from plugins.inotify import Watches
 from plugins.older_agents import former_container_name
 
 #: how long a container may take to end after it was killed.
@@ -148,6 +149,7 @@ class DockerDriver(Driver):
         self._held: Sequence[str] = ()
         self._positions = context.data_dir / "positions"
         self._writers = ThreadPoolExecutor(WRITER_THREADS, thread_name_prefix="docker-logs")
+        self._watches = Watches()
         self._dangling = Dangling(
             self.engine,
             gc.dangling_containers,
@@ -392,6 +394,7 @@ class DockerDriver(Driver):
                 tty=state.tty,
                 position=self._position(state.name),
                 pool=self._writers,
+                watches=self._watches,
                 logger=self.logger,
                 report=lambda message: self._report(task_id, message),
             )

@@ -29,6 +29,7 @@ MAX_FRAME_BYTES: Final = 2**20
 _OVERLAP_NS: Final = 1_000
 #: how much later than a message of the other stream the engine may store one with an earlier time.
 _DISORDER_NS: Final = 10**9
+_WHOLE_SECOND: Final = ".000000000Z"
 #: with a terminal, the engine's own errors are lines without a time.
 _COMPLAINT: Final = b"Error grabbing logs: "
 _STAMP: Final = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d) ")
@@ -63,18 +64,32 @@ class Position(msgspec.Struct, frozen=True):
 
     def since(self) -> str:
         """The engine's `since` for a resumed stream: `SECONDS.NANOSECONDS`, empty for the beginning."""
+        seconds, fraction_ns = divmod(self.since_ns(), 10**9)
+        return f"{seconds}.{fraction_ns:09d}" if seconds else ""
+
+    def since_ns(self) -> int:
+        """No message before this time is new; 0: all are."""
         streams = [seen for seen in (self.stdout, self.stderr) if seen.stamp]
         if not streams:
-            return ""
+            return 0
         # a stream that has been quiet for long does not hold it back
         settled_ns = max(stamp_to_ns(seen.stamp) for seen in streams) - _DISORDER_NS
         ends_ns = (max(stamp_to_ns(seen.stamp), settled_ns if seen.is_whole else 0) for seen in streams)
-        seconds, fraction_ns = divmod(min(ends_ns) - _OVERLAP_NS, 10**9)
-        return f"{seconds}.{fraction_ns:09d}"
+        return min(ends_ns) - _OVERLAP_NS
 
 
 def stamp_to_ns(stamp: str) -> int:
     return int(stamp_to_unix(stamp).replace(".", ""))
+
+
+def ns_to_stamp(time_ns: int) -> str:
+    seconds, fraction_ns = divmod(time_ns, 10**9)
+    return f"{_second(seconds)}.{fraction_ns:09d}Z"
+
+
+@lru_cache(maxsize=64)
+def _second(seconds: int) -> str:
+    return datetime.datetime.fromtimestamp(seconds, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S")
 
 
 def stamp_to_unix(stamp: str) -> str:
@@ -91,13 +106,18 @@ def _utc(second: bytes, zone: bytes) -> str:
     return at.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S")
 
 
-def _message(stream: StreamName, data: bytes) -> Message:
+def stamped(stream: StreamName, data: bytes) -> Message:
     """Split the time from the beginning of a message. A message without a time stays whole."""
     found = _STAMP.match(data)
     if found is None:
         return Message(stream, "", data)
     second, fraction, zone = found.groups(b"")
     return Message(stream, f"{_utc(second, zone)}.{fraction.decode():0<9}Z", data[found.end() :])
+
+
+def _as_exact_as(model: str, stamp: str) -> str:
+    """Podman 5.7 streams only whole seconds, whereas its file has their fractions."""
+    return stamp.partition(".")[0] + _WHOLE_SECOND if stamp and model.endswith(_WHOLE_SECOND) else stamp
 
 
 class FrameReader:
@@ -129,7 +149,7 @@ class FrameReader:
             if kind == ENGINE_ERROR:
                 self.complaints.append(data.decode(errors="replace").strip())
             elif self._stamped:
-                messages.append(_message(STREAMS[kind], data))
+                messages.append(stamped(STREAMS[kind], data))
             else:
                 messages.append(Message(STREAMS[kind], "", data))
             at = end
@@ -163,14 +183,14 @@ class LineReader:
             if line.startswith(_COMPLAINT):
                 self.complaints.append(line.decode(errors="replace").strip())
             else:
-                messages.append(_message("stdout", line))
+                messages.append(stamped("stdout", line))
             del self._rest[:end]
         return messages
 
     def finish(self) -> list[Message]:
         """The last line without an end."""
         rest, self._rest = bytes(self._rest), bytearray()
-        return [_message("stdout", rest)] if rest else []
+        return [stamped("stdout", rest)] if rest else []
 
 
 class Resume:
@@ -195,7 +215,7 @@ class Resume:
         """The new bytes of each stream. `position` is then after them."""
         if messages and self._before:
             # the last written message should come first again: if the first one is later, output is missing
-            if messages[0].stamp > self._before:
+            if _as_exact_as(self._before, messages[0].stamp) > self._before:
                 self.gap = (self._before, messages[0].stamp)
             self._before = ""
         fresh: dict[StreamName, list[bytes]] = {"stdout": [], "stderr": []}
@@ -215,9 +235,10 @@ class Resume:
     def _is_new(self, message: Message) -> bool:
         name, old = message.stream, self._old[message.stream]
         if not self._live[name]:
-            if message.stamp < old.stamp:
+            stamp = _as_exact_as(old.stamp, message.stamp)
+            if stamp < old.stamp:
                 return False
-            if message.stamp == old.stamp:
+            if stamp == old.stamp:
                 self._again[name] += 1
                 if self._again[name] <= old.count:
                     return False

@@ -2,7 +2,7 @@
 
 Theory: the engine itself keeps a task's recent output (by default five files of 20 MB). So the pump can catch up after
 the agent or the engine was down. It writes the bytes first and then the position, with one small write into a file that
-stays open. A kill between the two repeats one batch (64 KiB at most), and loses nothing. Output that the engine has
+stays open. A kill between the two repeats one batch (128 KiB at most), and loses nothing. Output that the engine has
 deleted before it was read is lost; the task's events report this if it can be detected.
 
 A full disk or a power loss can leave a torn record in the engine's file, at which every read from the beginning fails.
@@ -10,7 +10,7 @@ Docker 28 reports no error: it ends every stream at that record, although the co
 the container, and copies its output as it comes. It never asks for the last messages: reading backwards across such a
 record can crash Docker 20.10, and with it every container. Podman 4 garbles the lines that it has stored in pieces.
 
-Not here: the format of a stream (logframes).
+Not here: the format of a stream (logframes), and following the files of an engine with an inexact stream (logfile).
 """
 
 import asyncio
@@ -27,6 +27,7 @@ from typing import Final
 import msgspec
 
 from plugins.docker_driver.engine import Engine, pauses
+from plugins.docker_driver.logfile import LogFiles, Overtaken, locate
 from plugins.docker_driver.logframes import (
     FrameError,
     FrameReader,
@@ -35,9 +36,11 @@ from plugins.docker_driver.logframes import (
     Position,
     Resume,
     StreamName,
+    ns_to_stamp,
 )
 from plugins.docker_driver.stream import EngineDown, EngineError, EngineStream
 from plugins.driver import LogConfig
+from plugins.inotify import Watches
 from plugins.logs.limit import Bucket
 from plugins.logs.rotate import RotatingFile
 from plugins.private import stored_json
@@ -52,6 +55,11 @@ BELL_PAUSE_S: Final = 0.2
 #: the engine rests for this multiple of a read's duration, up to a limit: it reads a long log from its beginning.
 BELL_REST_READINGS: Final = 4
 BELL_REST_MAX_S: Final = 3.0
+#: so often in a row the engine's files are opened without progress, after a growing pause; then the engine is asked.
+OPENINGS_MAX: Final = 10
+OPENING_PAUSE_S: Final = 0.01
+#: Docker 20.10 may end its signals without a word, so after this long without one, the pump looks anyway.
+BELL_SILENCE_S: Final = 30.0
 #: shortest time before a task's events repeat that output is lost, or that the engine has reported an error.
 TELL_AGAIN_S: Final = 600.0
 #: how long a pump that is closed waits for the write in progress.
@@ -108,6 +116,7 @@ class LogPump:
         tty: bool,
         position: Path,
         pool: Executor,
+        watches: Watches,
         logger: logging.Logger,
         report: Callable[[str], None] = lambda message: None,
     ) -> None:
@@ -117,9 +126,13 @@ class LogPump:
         self.logs = logs
         self.tty = tty
         self.pool = pool
+        self._watches = watches
         self.logger = logger
         self.report = report
         self._ended = asyncio.Event()
+        #: the engine's file has changed, or the container has ended.
+        self._news = asyncio.Event()
+        self._can_read_files = bool(engine.address.socket_path)
         self._stream: EngineStream | None = None
         self._abandoned = False
         self._has_complained = False
@@ -131,6 +144,7 @@ class LogPump:
     def container_ended(self) -> None:
         """The watch calls this at the container's end: the rest is written now, without pauses and limits."""
         self._ended.set()
+        self._news.set()
         asyncio.get_running_loop().call_later(FOLLOW_GRACE_S, self._abandon)
 
     def _abandon(self) -> None:
@@ -219,18 +233,59 @@ class LogPump:
 
     async def _copy(self, resume: Resume) -> None:
         """Copy everything from the position to the container's end, or until the stream breaks."""
+        is_exact = await self.engine.follows_rotation()
+        if not is_exact and await self._read_from_files(resume):
+            return
         if self._ended.is_set():
             await self._read(resume, follow=False)
-        elif await self.engine.follows_rotation():
+        elif is_exact:
             await self._read(resume, follow=True)
         else:
             await self._read_on_bell(resume)
 
+    async def _read_from_files(self, resume: Resume) -> bool:
+        """Copy until the container has ended. False: the engine's files are out of reach, or damaged."""
+        if not self._can_read_files:
+            return False
+        place = locate(await self.engine.inspect(self.container), await self.engine.info())
+        in_vain = 0
+        while place is not None and in_vain < OPENINGS_MAX:
+            before = resume.position
+            try:
+                with LogFiles(*place, self._watches, self._news) as files:
+                    await self._follow(files, resume)
+                return True
+            except Overtaken:
+                in_vain = in_vain + 1 if resume.position == before else 0
+                await asyncio.sleep(in_vain * OPENING_PAUSE_S)
+            except (OSError, FrameError) as error:
+                self.logger.info("the log of %s is read through its engine: %s", self.container[:12], error)
+                break
+        self._can_read_files = False
+        return False
+
+    async def _follow(self, files: LogFiles, resume: Resume) -> None:
+        since = ns_to_stamp(resume.position.since_ns())
+        again = Resume(resume.position)
+        bucket = Bucket(self.logs.rate_limit_bytes, asyncio.get_running_loop().time())
+        await self._in_pool(partial(files.skip, since))
+        while True:
+            files.watch()
+            is_replaced, has_ended = files.successors, self._ended.is_set()
+            while messages := await self._in_pool(partial(files.read, since)):
+                await self._take(messages, again, resume, bucket)
+            if is_replaced:
+                files.advance()
+            elif has_ended:
+                return
+            else:
+                await self._news.wait()
+
     async def _read_on_bell(self, resume: Resume) -> None:
-        """Follow an engine whose log stream skips or repeats output: an old Docker, or Podman.
+        """Follow an engine whose log stream skips or repeats output, and whose files cannot be read.
 
         That stream only signals new output. After each signal, the pump reads what the engine has stored, which is
-        exact. This is for those engines only, because each read starts at the beginning of the engine's file.
+        exact. This is the last choice, because each read starts at the beginning of the engine's file.
         """
         bell = asyncio.Event()
         async with self._open(resume, follow=True) as stream:
@@ -245,7 +300,9 @@ class LogPump:
                     ended_s = loop.time()
                     rested_s = ended_s + min(BELL_REST_READINGS * (ended_s - began_s), BELL_REST_MAX_S)
                     waiter = asyncio.create_task(bell.wait(), name="docker log bell wait")
-                    await asyncio.wait([ringing, waiter], return_when=asyncio.FIRST_COMPLETED)
+                    await asyncio.wait(
+                        [ringing, waiter], timeout=BELL_SILENCE_S, return_when=asyncio.FIRST_COMPLETED
+                    )
                     waiter.cancel()
                     await asyncio.wait([waiter])
                     await asyncio.wait([ringing], timeout=max(BELL_PAUSE_S, rested_s - loop.time()))
@@ -277,27 +334,33 @@ class LogPump:
                 messages = reader.feed(chunk) if chunk else reader.finish()
                 if not chunk and messages and (self._abandoned or await self._is_running()):
                     return  # the connection broke inside a line, which will come again
-                fresh = again.accept(messages)
-                if again.gap:
-                    await self._store({messages[0].stream: GAP_LINE}, Resume(resume.position))
-                self._tell_losses(again, reader.complaints)
-                resume.position = again.position
-                if fresh:
-                    await self._store(fresh, again)
-                    await self._pace(bucket, sum(map(len, fresh.values())))
+                await self._take(messages, again, resume, bucket)
+                self._tell_complaints(reader.complaints)
                 if not chunk:
                     return
 
-    def _tell_losses(self, resume: Resume, complaints: list[str]) -> None:
-        """Report in the task's events which output is missing, and which errors the engine has reported."""
-        if resume.gap:
-            last, first = resume.gap
-            self._tell(
-                "gap",
-                f"Output is missing between {last} and {first}: the engine discarded it before it was "
-                "read; a larger max-size in the logging block keeps more",
-            )
-            resume.gap = None
+    async def _take(self, messages: list[Message], again: Resume, resume: Resume, bucket: Bucket) -> None:
+        """Write what `again` accepts, and move `resume` behind it."""
+        fresh = again.accept(messages)
+        if again.gap:
+            await self._store({messages[0].stream: GAP_LINE}, Resume(resume.position))
+            self._tell_gap(*again.gap)
+            again.gap = None
+        resume.position = again.position
+        if fresh:
+            size = sum(map(len, fresh.values()))
+            await self._store(fresh, again)
+            await self._pace(bucket, size)
+
+    def _tell_gap(self, last: str, first: str) -> None:
+        self._tell(
+            "gap",
+            f"Output is missing between {last} and {first}: the engine discarded it before it was "
+            "read; a larger max-size in the logging block keeps more",
+        )
+
+    def _tell_complaints(self, complaints: list[str]) -> None:
+        """Report in the task's events which errors the engine has reported."""
         for complaint in complaints:
             self._has_complained = True
             self._tell(complaint, f"The engine cannot return all output of the task: {complaint}")

@@ -10,6 +10,7 @@ WORKLOADS = (
     "start",
     "everyday",
     "deploy",
+    "logs",
     "access",
     "laptop",
     "network",

@@ -21,6 +21,7 @@ from tests.chaos.programs import at_once, run
 from tests.chaos.sandbox import WORK, sandboxed
 from tests.meta.bench.everyday.access import ACCESS
 from tests.meta.bench.everyday.database import database
+from tests.meta.bench.everyday.log_lines import log_lines
 from tests.meta.bench.everyday.private_network import PRIVATE_NETWORK
 from tests.meta.bench.everyday.products import FILES, PEERS, PRODUCTS, SHARE, Encamp
 from tests.meta.bench.everyday.shipping import SHIPPING
@@ -36,7 +37,7 @@ _PACKAGES = (
     " wireguard-tools wireguard-go iperf3 wrk nginx caddy"
     " postgresql restic patroni python3-etcd etcd-server etcd-client"
 )
-_ALL = WORKLOADS | SHIPPING | ACCESS | PRIVATE_NETWORK | {"database": database}
+_ALL = WORKLOADS | SHIPPING | ACCESS | PRIVATE_NETWORK | {"database": database, "log_lines": log_lines}
 
 
 def main():
@@ -45,7 +46,7 @@ def main():
     parser.add_argument("--products", nargs="+", choices=list(PRODUCTS), default=list(PRODUCTS))
     parser.add_argument("--work", nargs="+", choices=list(_ALL), default=list(WORKLOADS))
     parser.add_argument(
-        "--engine", choices=("docker28", "docker20"), default=os.environ.get("ENGINE") or "docker28"
+        "--engine", choices=list(engines.ENGINES), default=os.environ.get("ENGINE") or "docker28"
     )
     parser.add_argument(
         "--encamp", default=os.environ.get("ENCAMP"), help="a revision to measure, in place of the checkout"
@@ -132,7 +133,7 @@ def _prepare(machine, *, has_registry=False):
     (machine.root_disk.place / "root/.docker").mkdir()
     (machine.root_disk.place / "root/.docker/config.json").write_text(machine.engine.docker_config())
     machine.boot()
-    machine.run("systemctl", "start", "docker")
+    machine.run("systemctl", "start", machine.engine.unit)
     machine.run("docker", "import", "--change", 'CMD ["/serve.sh"]', "image.tar", "web:1")
 
 

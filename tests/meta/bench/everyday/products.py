@@ -101,7 +101,16 @@ class _WithJobFiles(_Product):
 
 class Encamp(_WithJobFiles):
     program = Path(sys.executable).with_name("encamp")
-    workloads = (*_Product.workloads, "compose", "change", "upload", "reach", "private_network", "database")
+    workloads = (
+        *_Product.workloads,
+        "compose",
+        "change",
+        "upload",
+        "reach",
+        "private_network",
+        "database",
+        "log_lines",
+    )
     project_commands = (("encamp", "deploy compose.yaml"),)
 
     def __init__(self, machines, spare_machine):
