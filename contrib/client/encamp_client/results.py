@@ -5,15 +5,15 @@ from __future__ import annotations
 import io
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
 from ._folders import FolderError
 from ._folders.results import Origin, OutputFolder
-from .connection import Connection, Scope, at_once
+from .connection import Connection, Scope
 from .errors import EncampError, PermissionDenied, Unavailable
-from .transfers import SMALL_BYTES, download
+from .transfers import download, download_small
 
 _IN_MEMORY_MAX = 400
 
@@ -35,17 +35,9 @@ class Receiver:
         self._received.update(result["AllocID"] for result in new)
         for start in range(0, len(new), _IN_MEMORY_MAX):
             some = new[start : start + _IN_MEMORY_MAX]
-            for result, archive in zip(some, at_once(self._try_small, some), strict=True):
-                self._write(result, archive, patience_s)
-
-    def _try_small(self, result: Mapping[str, Any]) -> IO[bytes] | None:
-        """None: it is left to `_download`, which waits through an outage."""
-        with suppress(EncampError):
-            if result["SizeBytes"] <= SMALL_BYTES:
-                archive = io.BytesIO()
-                download(self._connection, self._scope, result, archive, 0)
-                return archive
-        return None
+            small = download_small(self._connection, self._scope, some)
+            for result in some:
+                self._write(result, small.get(result["AllocID"]), patience_s)
 
     @contextmanager
     def _download(self, result: Mapping[str, Any], patience_s: float) -> Iterator[IO[bytes]]:
@@ -55,9 +47,9 @@ class Receiver:
             download(self._connection, self._scope, result, archive, patience_s)
             yield archive
 
-    def _write(self, result: Mapping[str, Any], small: IO[bytes] | None, patience_s: float) -> None:
+    def _write(self, result: Mapping[str, Any], small: bytes | None, patience_s: float) -> None:
         try:
-            with small or self._download(result, patience_s) as archive:
+            with io.BytesIO(small) if small else self._download(result, patience_s) as archive:
                 self.folder.add(Origin(result["Number"], result["Input"]), archive)
         except (Unavailable, PermissionDenied):
             raise

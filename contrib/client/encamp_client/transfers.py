@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
-from typing import IO, Any
+from typing import IO, Any, TypeVar
 
 from ._folders.parts import File, Part, read_parts
 from .connection import Connection, Scope, at_once
@@ -14,6 +16,10 @@ from .errors import EncampError
 _PIECE_BYTES = 1 << 20
 #: of larger things, one at a time fills a slow line.
 SMALL_BYTES = 64 << 10
+#: so many small things share a request.
+_TOGETHER = 32
+
+_T = TypeVar("_T")
 
 
 def upload(connection: Connection, scope: Scope, job_id: str, name: str, files: Iterable[File]) -> str:
@@ -33,12 +39,25 @@ def _store(connection: Connection, scope: Scope, job_id: str, name: str, parts: 
     survey = connection.request("PUT", "/v1/encamp/blobs", scope, json={"Blobs": blobs})
     present = set(survey.json()["Present"] or ())
     missing = {part.digest: part for part in parts if part.digest not in present}.values()
-    at_once(partial(_send, connection, scope), [part for part in missing if part.size <= SMALL_BYTES])
+    small = [part for part in missing if part.size <= SMALL_BYTES]
+    at_once(partial(_send_small, connection, scope), _bundles(small))
     for part in missing:
         if part.size > SMALL_BYTES:
             _send(connection, scope, part)
     manifest = {"Kind": "folder", "Name": name, "JobID": job_id, "Parts": blobs}
     return str(connection.request("PUT", "/v1/encamp/uploads", scope, json=manifest).json()["ID"])
+
+
+def _bundles(things: Sequence[_T]) -> list[Sequence[_T]]:
+    return [things[start : start + _TOGETHER] for start in range(0, len(things), _TOGETHER)]
+
+
+def _send_small(connection: Connection, scope: Scope, parts: Sequence[Part]) -> None:
+    blobs = []
+    for part in parts:
+        with part.open() as file:
+            blobs.append({"Digest": part.digest, "Data": base64.b64encode(file.read()).decode()})
+    connection.request("PUT", "/v1/encamp/blobs/small", scope, json={"Blobs": blobs})
 
 
 def _send(connection: Connection, scope: Scope, part: Part) -> None:
@@ -55,6 +74,29 @@ def _send(connection: Connection, scope: Scope, part: Part) -> None:
                     answer = connection.request("PUT", "/v1/encamp/blob", scope, query=query, content=content)
                     offset = answer.json()["Offset"]
                 position += len(content)
+
+
+def download_small(
+    connection: Connection, scope: Scope, results: Sequence[Mapping[str, Any]]
+) -> dict[str, bytes]:
+    """By allocation, the small results that arrive intact at the first try. `download` tells about the others."""
+
+    def ask(alloc_ids: Sequence[str]) -> Mapping[str, str]:
+        query = {"allocations": ",".join(alloc_ids)}
+        with suppress(EncampError):
+            return dict(
+                connection.request("GET", "/v1/encamp/results", scope, query=query, patience_s=0).json()
+            )
+        return {}
+
+    digests = {each["AllocID"]: each["Digest"] for each in results if each["SizeBytes"] <= SMALL_BYTES}
+    responses = at_once(ask, _bundles(list(digests)))
+    archives = {id_: base64.b64decode(data) for response in responses for id_, data in response.items()}
+    return {
+        id_: archive
+        for id_, archive in archives.items()
+        if f"sha256:{hashlib.sha256(archive).hexdigest()}" == digests.get(id_)
+    }
 
 
 def download(

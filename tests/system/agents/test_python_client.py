@@ -5,10 +5,12 @@ import os
 import pickle
 import random
 import shutil
+import ssl
 import subprocess
 import sys
 from pathlib import Path
 
+import httpx
 import pytest
 from encamp_client import (
     Client,
@@ -241,6 +243,42 @@ def test_two_inputs_that_write_one_file_are_reported_and_kept(client):
     with pytest.warns(UserWarning, match="'same' of 'b' was also written by 'a'"):
         client.wait(job)
     assert files_in("out") == {"same": "${x}a\n", "encamp-conflicts/1/same": "${x}b\n"}
+
+
+def test_small_files_and_results_share_their_requests(client, monkeypatch):
+    files = {f"{number}.txt": str(number) * number for number in range(100)}
+    write_files(files, Path("in"))
+    paths, send = [], httpx.Client.send
+    monkeypatch.setattr(
+        httpx.Client, "send", lambda *args, **more: paths.append(args[1].url.path) or send(*args, **more)
+    )
+    job = client.batch(
+        ["sh", "-c", "cp in/*$0.txt out", "{}"], inputs=map(str, range(10)), output="out", **SMALL
+    )
+    client.wait(job)
+    assert files_in("out") == files
+    assert 0 < sum("/blob" in path for path in paths) < 10
+    assert not [path for path in paths if path.endswith("/result")]
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body", "explanation"),
+    [
+        ("GET", "results", None, "must have 1 to 64 ids"),
+        ("PUT", "blobs/small", {"Blobs": [{"Digest": f"sha256:{0:064}", "Data": "eA=="}]}, "has the digest"),
+        ("PUT", "blobs/small", {"Blobs": [{"Digest": f"sha256:{0:064}"}] * 65}, "at most 64"),
+    ],
+)
+def test_bad_bundles_are_refused(cluster, method, path, body, explanation):
+    response = httpx.request(
+        method,
+        f"{cluster.url}/v1/encamp/{path}",
+        json=body,
+        headers={"X-Nomad-Token": cluster.admin_token},
+        verify=ssl.create_default_context(cafile=cluster.authority),
+        trust_env=False,
+    )
+    assert (response.status_code, explanation in response.text) == (400, True), response.text
 
 
 def test_large_files_travel_both_ways(client):

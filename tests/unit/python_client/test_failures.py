@@ -1,5 +1,6 @@
 """What the Python client does when servers fail at a bad moment."""
 
+import base64
 import hashlib
 import io
 import tarfile
@@ -84,6 +85,8 @@ def test_a_damaged_result_does_not_keep_the_others_from_arriving(client_of, tmp_
     def answer(request):
         if request.url.path.endswith("/progress"):
             return httpx.Response(200, json=OVER | {"Results": results})
+        if request.url.path.endswith("/results"):
+            return httpx.Response(200, json={"damaged": base64.b64encode(content[::-1]).decode()})
         is_intact = "/repaired/" in request.url.path and request.url.params["is_suspect"] == "true"
         return httpx.Response(200, content=content if is_intact else content[::-1])
 
