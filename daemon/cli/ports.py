@@ -22,8 +22,9 @@ def port_lines(session: Session, job: Job, index: int) -> list[str]:
     # an allocation keeps the mappings of its start, when its node may have had other settings
     has_older: set[tuple[str, str]] = set()
     try:
-        features = session.call(FEATURES)
+        asked_features = session.begin(FEATURES)
         allocs = session.call(ALLOC_LIST, job=job.id, namespace=job.namespace).allocations
+        features = asked_features()
     except EncampError:
         return []
     for alloc in allocs:

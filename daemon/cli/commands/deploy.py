@@ -138,6 +138,7 @@ def _release(
         with session.reading():
             session.begin(SERVER_MEMBERS)
             session.begin(JOB_RELEASES, id=loaded.job.id, namespace=loaded.job.namespace)
+            release.ask_ahead()
             require_verdicts(session)
             release.check()
             colleagues.look(session, loaded.job, Path(loaded.file).parent, release.tip)

@@ -24,6 +24,14 @@ class Right(NamedTuple):
     name: str = ""
 
 
+_ALL_RIGHTS = Right("cluster:manage")
+
+
+def ask_ahead(session: Session, job: Job) -> None:
+    """Begin the first request of `require_rights`, in a block of `Session.reading`."""
+    _ask(session, job.namespace, _ALL_RIGHTS)
+
+
 def require_rights(session: Session, job: Job, plan: ProjectPlan, *, follows: bool = True) -> None:
     """`follows`: the command will follow the deployment.
 
@@ -31,7 +39,7 @@ def require_rights(session: Session, job: Job, plan: ProjectPlan, *, follows: bo
     """
     has = cache(partial(_has, session, job.namespace))
     try:
-        if has(Right("cluster:manage")):
+        if has(_ALL_RIGHTS):
             return
     except PermissionDenied, Unavailable:
         # the servers will not say, so each step reports its own refusal

@@ -153,7 +153,8 @@ class Follower:
             while watch.ended is None:
                 # The evaluation is read first: when it is over, all its allocations exist.
                 answer = self.changed(EVAL_GET, id=eval_id)
-                self.allocs = self.fetch(ALLOC_LIST, eval=eval_id).allocations
+                if not self._is_brief or answer.evaluation.failed_tg_allocs:
+                    self.allocs = self.fetch(ALLOC_LIST, eval=eval_id).allocations
                 self.say(watch.step(answer, self.allocs))
                 if watch.ended is None and time.monotonic() > until:
                     text = f'Evaluation "{short(eval_id)}" is still {answer.evaluation.status} after {span(limit_s)}'

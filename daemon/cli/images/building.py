@@ -10,17 +10,18 @@ import os
 import secrets
 import socket
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 from daemon.api.pins import TaskImage
 from daemon.cli.compose.user_engine import TRANSFER_S, docker, inspect, run_visibly
 from daemon.cli.connection.session import Session
-from daemon.cli.images.base_image import base_of
+from daemon.cli.images.base_image import Base, base_of
 from daemon.cli.images.dockerfile import own_layers_max
-from daemon.cli.images.export import Exports, LocalImage
+from daemon.cli.images.export import Exports, LocalImage, history_of
 from daemon.cli.images.leaks import EnvFiles, refusal
 from daemon.cli.images.recipe_files import dockerfile_of, ignore_file_of
 from daemon.cli.images.registry import is_in_registry, remove_tag
@@ -140,9 +141,9 @@ class Builder:
             if always or build.is_always or self._is_missing(build):
                 alike.setdefault(build.recipe, []).append(build)
             elif self._ships_existing(build):
-                image = LocalImage.named(self._hold(build.tag))
+                image, history, _ = _describe(self._hold(build.tag))
                 self._architectures([build], self._users(build.image), [image.facts.arch])
-                self._refuse_leaks(build, image, is_fresh=False)
+                self._refuse_leaks(build, image, history, is_fresh=False)
                 built.append(
                     Built([build.image], [image], self._users(build.image), len(build.platforms) > 1)
                 )
@@ -153,10 +154,12 @@ class Builder:
         # all are checked before the first one takes its time
         platforms = [self._platforms(same, tasks) for same, tasks in plans]
         for (same, tasks), wanted in zip(plans, platforms, strict=True):
-            variants = [self._build_without_leaks(same, platform) for platform in wanted]
+            results = [self._build_without_leaks(same, platform) for platform in wanted]
+            variants = [result.image for result in results]
+            bases = {result.image.facts.arch: result.base for result in results if result.base}
             self.fresh |= {build.image for build in same}
             names = [*dict.fromkeys(build.image for build in same)]
-            built.append(Built(names, variants, tasks, len(same[0].platforms) > 1, _bases(same[0], variants)))
+            built.append(Built(names, variants, tasks, len(same[0].platforms) > 1, bases))
         return _merged(built)
 
     def _tasks(self, builds: list[Build]) -> list[TaskImage]:
@@ -220,17 +223,18 @@ class Builder:
             )
         return usable or offered
 
-    def _build_without_leaks(self, builds: list[Build], platform: str) -> LocalImage:
-        image = self._build(builds, platform)
-        self._refuse_leaks(builds[0], image)
-        return image
+    def _build_without_leaks(self, builds: list[Build], platform: str) -> _Description:
+        result = self._build(builds, platform)
+        self._refuse_leaks(builds[0], result.image, result.history)
+        return result
 
-    def _refuse_leaks(self, build: Build, image: LocalImage, *, is_fresh: bool = True) -> None:
+    def _refuse_leaks(
+        self, build: Build, image: LocalImage, history: list[str], *, is_fresh: bool = True
+    ) -> None:
         """Raises: InvalidInput, Conflict, BadArchive."""
         context = build.project_folder if is_remote(build.context) else build.context
         paths = [*build.env_files, *env_files_below(build.project_folder)]
         dockerfile = dockerfile_of(build)
-        history = image.history()
         env_files = EnvFiles(
             context, paths, "\n".join([dockerfile, *history]), is_fresh=is_fresh, secrets=build.secret_files
         )
@@ -242,7 +246,7 @@ class Builder:
         if leaks:
             raise refusal(build.image, leaks, ignore_file_of(build))
 
-    def _build(self, builds: list[Build], platform: str) -> LocalImage:
+    def _build(self, builds: list[Build], platform: str) -> _Description:
         build = builds[0]
         held = self._new_tag()
         tags = [*dict.fromkeys(same.tag for same in builds), held]
@@ -255,13 +259,14 @@ class Builder:
                 "; your engine may need emulation for that platform" if self._is_foreign(platform) else ""
             )
             raise Conflict(f"`docker build` failed for {about}; the job was not submitted{advice}")
-        image = LocalImage.named(held)
-        if self._is_foreign(platform) and "," not in platform and _arch_of(platform) != image.facts.arch:
+        result = _describe(held, base_of(dockerfile_of(build), build.options))
+        arch = result.image.facts.arch
+        if self._is_foreign(platform) and "," not in platform and _arch_of(platform) != arch:
             raise Conflict(
-                f"your engine has built {about} as {image.facts.arch}; build it with BuildKit and emulation, or on "
+                f"your engine has built {about} as {arch}; build it with BuildKit and emulation, or on "
                 "a machine of that architecture"
             )
-        return image
+        return result
 
     def _is_foreign(self, platform: str) -> bool:
         return "/" in platform and _arch_of(platform) != self._engine.arch
@@ -282,12 +287,21 @@ def _arch_of(platform: str) -> str:
     return ARCHES.get(machine, machine)
 
 
-def _bases(build: Build, variants: list[LocalImage]) -> dict[str, str]:
-    base = base_of(dockerfile_of(build), build.options)
-    if base is None:
-        return {}
-    in_engine = layers_of(_inspected(base.name) or {})
-    return {image.facts.arch: base.identity(image.layers, in_engine) for image in variants}
+class _Description(NamedTuple):
+    image: LocalImage
+    history: list[str]
+    #: the identity of the image that it is built on; "": unknown.
+    base: str
+
+
+def _describe(name: str, base: Base | None = None) -> _Description:
+    """The questions are asked at once, because `docker` takes a tenth of a second to start. Raises: Conflict."""
+    with ThreadPoolExecutor() as threads:
+        asked_image = threads.submit(LocalImage.named, name)
+        asked_history = threads.submit(history_of, name)
+        in_engine = layers_of(_inspected(base.name) or {}) if base else []
+    image = asked_image.result()
+    return _Description(image, asked_history.result(), base.identity(image.layers, in_engine) if base else "")
 
 
 def _merged(built: list[Built]) -> list[Built]:

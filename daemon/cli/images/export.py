@@ -9,6 +9,7 @@ import subprocess
 import tempfile
 import threading
 from collections.abc import Callable, Collection, Iterator
+from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -47,10 +48,11 @@ class LocalImage(NamedTuple):
         """`present_bytes`: of the layers that are not wanted."""
         return self.plain_bytes - present_bytes > self.plain_bytes * _SAVED_SHARE
 
-    def history(self) -> list[str]:
-        """The instructions that have made it, the newest first. Raises: Conflict."""
-        lines = docker("history", "--no-trunc", "--format={{json .CreatedBy}}", self.id).splitlines()
-        return [json.loads(line) for line in lines]
+
+def history_of(name: str) -> list[str]:
+    """The instructions that have made an image, the newest first. Raises: Conflict."""
+    lines = docker("history", "--no-trunc", "--format={{json .CreatedBy}}", name).splitlines()
+    return [json.loads(line) for line in lines]
 
 
 class Exports:
@@ -74,8 +76,11 @@ class Exports:
 def _exported(image: LocalImage, wanted: Collection[str], *, may_push: bool) -> Iterator[SavedImage]:
     # /tmp is often in memory
     parent = "/var/tmp" if "TMPDIR" not in os.environ and os.access("/var/tmp", os.W_OK) else None
-    with tempfile.TemporaryDirectory(prefix="encamp-image-", dir=parent) as folder:
-        if may_push and (pushed := _pushed(image, wanted, Path(folder))) is not None:
+    with (
+        tempfile.TemporaryDirectory(prefix="encamp-image-", dir=parent) as folder,
+        ThreadPoolExecutor() as aside,
+    ):
+        if may_push and (pushed := _pushed(image, wanted, Path(folder), aside)) is not None:
             yield pushed
             return
         path = Path(folder, "image.tar")
@@ -93,14 +98,14 @@ def _is_same(saved: SavedImage, image: LocalImage) -> bool:
     )
 
 
-def _pushed(image: LocalImage, wanted: Collection[str], folder: Path) -> SavedImage | None:
-    """None: the engine cannot push to this process."""
+def _pushed(image: LocalImage, wanted: Collection[str], folder: Path, aside: Executor) -> SavedImage | None:
+    """None: the engine cannot push to this process. `aside` removes its tag while the upload begins."""
     with suppress(Conflict, BadArchive, OSError), ExitStack() as stack:
         receiver = stack.enter_context(Receiver(folder))
         threading.Thread(target=receiver.serve_forever, args=(_POLL_S,), daemon=True).start()
         stack.callback(receiver.shutdown)
         docker("tag", image.id, receiver.image_name)
-        stack.callback(docker, "rmi", "--no-prune", receiver.image_name)
+        stack.callback(aside.submit, docker, "rmi", "--no-prune", receiver.image_name)
         return _receive(receiver, image, wanted)
     return None
 

@@ -68,6 +68,9 @@ class Release:
         """After `check`: what git calls the commit that is released."""
         return "HEAD"
 
+    def ask_ahead(self) -> None:
+        """Begin the first requests of `check`, in a block of `Session.reading`."""
+
     def check(self) -> None:
         """Raise what the release would be refused for, and ask what the user must confirm. It changes nothing."""
         self._run_through(self._check)

@@ -10,12 +10,11 @@ from msgspec.structs import replace
 
 from daemon.cli import git
 from daemon.cli.apply.resources import CREATE
-from daemon.cli.compose import guards, local_engine
+from daemon.cli.compose import guards, local_engine, rights
 from daemon.cli.compose.admission import require_admission
 from daemon.cli.compose.migrations import with_migration_basis
 from daemon.cli.compose.mount_data import check_edits, check_images
 from daemon.cli.compose.provisions import needed
-from daemon.cli.compose.rights import require_rights
 from daemon.cli.connection.session import Session
 from daemon.cli.job_file import Loaded
 from daemon.cli.release.options import ReleaseOptions
@@ -74,6 +73,9 @@ class ProjectRelease(Release):
     def tip(self) -> str:
         return super().tip if self._promotion is None else self._promotion.record.commit
 
+    def ask_ahead(self) -> None:
+        rights.ask_ahead(self._session, self._job)
+
     def _check(self) -> None:
         session, job, plan, options = self._session, self._job, self._plan, self._options
         if options.is_rehearsal:
@@ -107,7 +109,7 @@ class ProjectRelease(Release):
 
     def _require_rights(self) -> None:
         try:
-            require_rights(self._session, self._job, self._plan, follows=self._options.follows)
+            rights.require_rights(self._session, self._job, self._plan, follows=self._options.follows)
         except PermissionDenied as refusal:
             is_for_another_token = "register-job" in refusal.details.get("capabilities", ())
             if not (self._options.is_dry and is_for_another_token):

@@ -90,10 +90,11 @@ def submit(
     if json_output:
         session.console.json(_result(session, job, answer, outcome) | ({"URLs": urls} if urls else {}))
         return exit_code(outcome)
-    if is_brief and job.colocate and answer.version == 0 and is_running:
-        session.console.progress(_node_lines(session, job))
-    if any(group.networks for group in job.task_groups) and is_running:
-        session.console.progress(port_lines(session, job, answer.index))
+    with session.reading():
+        if is_brief and job.colocate and answer.version == 0 and is_running:
+            session.console.progress(_node_lines(session, job))
+        if any(group.networks for group in job.task_groups) and is_running:
+            session.console.progress(port_lines(session, job, answer.index))
     session.console.progress([f"URL: {url}" for url in urls])
     return exit_code(outcome)
 
