@@ -25,7 +25,7 @@ RunScript = Callable[[Probe, bool], Coroutine[None, None, Result]]
 _END_S = 5.0
 #: the pause before an early try is this part of the time since the start, so a slow program is not tried in vain.
 _EARLY_SHARE = 0.15
-#: its least length. A script costs a process, and with Docker 50 ms of CPU time.
+#: its least length; and that between two tries of a script, which costs a process, with Docker 50 ms of CPU time.
 _EARLY_S, _EARLY_SCRIPT_S = 0.05, 0.2
 #: what applications respond to a `Host` header that they do not know.
 _UNKNOWN_HOST = (400, 403, 404, 421)
@@ -95,11 +95,12 @@ class Prober:
         starting_s = probe.start_period_s
         began_s, has_passed = now_s(), False
         due_s = now_s() + (probe.start_interval_s or probe.interval_s) / 2
-        least_s = _EARLY_SCRIPT_S if probe.type == "script" else _EARLY_S
+        least_s = _EARLY_S
         while True:
             early_s = max(least_s, _EARLY_SHARE * (now_s() - began_s))
             is_early = not has_passed and now_s() + early_s < due_s
             await asyncio.sleep(early_s if is_early else due_s - now_s())
+            least_s = _EARLY_SCRIPT_S if probe.type == "script" else _EARLY_S
             result = await self._run(probe, run_script, is_early)
             if probe.route_host and result.code in _UNKNOWN_HOST:
                 named = replace(probe, header=(*probe.header, ("Host", probe.route_host)), route_host="")
