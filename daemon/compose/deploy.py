@@ -22,6 +22,8 @@ _TARGETS = {
 #: what the default `interval` and `retries` of a health check allow, and a limit for files that mean "for ever".
 _DEFAULT_RETRYING_NS = 90 * NS_PER_S
 _RETRYING_MAX_NS = 24 * 3600 * NS_PER_S
+#: with these keys of `update_config`, the file sets the pace of an update.
+_PACE_KEYS = {"parallelism", "delay", "monitor"}
 #: how long a release may still fail after its deployment.
 _PROBATION = "2m"
 
@@ -80,6 +82,8 @@ def update(out: Writer, members: list[Service], count: int, *, once: bool, obsta
     is_known = service.cluster.common_level >= UpdateStrategy.newer["start_while_stopping"]
     if is_known and not obstacle and config.get("order") != STOP_FIRST:
         values["start_while_stopping"] = True
+        if _can_show_readiness(service) and not config.keys() & _PACE_KEYS:
+            values["start_ahead"] = True
     values |= _on_failure(config.get("failure_action"))
     if watched_ns := max(config.get("delay", 0), config.get("monitor", 0)):
         values["min_healthy_time"] = format_duration(watched_ns)
@@ -100,6 +104,13 @@ def _start_order(members: list[Service], config: dict[str, Any], *, is_start_fir
         return {"share_data": True}
     is_routed = any(member.get("x-encamp.route") for member in members)
     return {"prefer_start_first": True} if is_routed and "order" not in config else {}
+
+
+def _can_show_readiness(service: Service) -> bool:
+    """Without a route or a check of its own, a container counts as ready as soon as it runs."""
+    check = service.get("healthcheck", {})
+    has_test = (check.get("test") or ["NONE"])[0] != "NONE" and not check.get("disable")
+    return has_test or bool(service.get("x-encamp.route"))
 
 
 def _on_failure(action: str | None) -> dict[str, Any]:

@@ -58,7 +58,7 @@ class Spread(Wire, frozen=True, kw_only=True):
 class UpdateStrategy(Wire, frozen=True, kw_only=True):
     """How a changed group is rolled out. `max_parallel` 0 means that there is no update block."""
 
-    newer: ClassVar[dict[str, int]] = {"start_while_stopping": 7}
+    newer: ClassVar[dict[str, int]] = {"start_while_stopping": 7, "start_ahead": 7}
 
     stagger_ns: int = 30 * SECOND
     max_parallel: int = 1
@@ -76,6 +76,7 @@ class UpdateStrategy(Wire, frozen=True, kw_only=True):
     #: not in Nomad; see daemon/model/releases/start_order.py.
     prefer_start_first: bool = False
     start_while_stopping: bool = False
+    start_ahead: bool = False
     #: not in Nomad: start-first is allowed although both allocations write the same data.
     share_data: bool = False
     #: not in Nomad: crashes and checks fail the deployment at once, and until so long after its success.

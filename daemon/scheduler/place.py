@@ -264,15 +264,16 @@ class Placer:
             *((index, None, canary) for index, canary in fresh),
         ]
         for index, request, canary in requests:
-            failed, previous = placed.failed, request.previous if request is not None else None
+            count, failed = len(placed.allocs), placed.failed
+            previous = request.previous if request is not None else None
             own = self.view(group, besides=[*self.volumes.own(group, index, previous), *shared])
             at = self.at(group, own.ranker, whole.metric, placed)
             if request is not None:
                 at.replace(request)
             else:
                 at.place_each([index], canary=canary)
-            if placed.failed == failed:
+            if len(placed.allocs) > count:
                 self.volumes.took(group, placed.allocs[-1], previous)
-            else:
+            elif placed.failed > failed:
                 view = own
         return view

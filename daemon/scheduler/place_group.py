@@ -88,7 +88,7 @@ class GroupPlacer(GroupContext):
             placed.has_passed_over |= self.quota.has_passed_over
 
     def replace(self, request: Replace) -> None:
-        """Place a replacement on the best node. A rebalance names the node, and its move is optional."""
+        """Place a replacement on the best node. One that names its node is optional."""
         if request.to_node:
             if (row := self.plan.working.row(request.to_node)) >= 0:
                 self.replace_at(request, row)

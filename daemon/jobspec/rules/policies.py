@@ -171,8 +171,9 @@ def check_release(job: Job, update: UpdateStrategy, report: Report) -> None:
         report.error("protect_data", "protect_data needs a probation", 'probation = "2m"')
     if update.prefer_start_first and job.type is not JobType.SERVICE:
         report.error("prefer_start_first", "start-first is only for service jobs", "remove it")
-    if update.start_while_stopping and job.type is not JobType.SERVICE:
-        report.error("start_while_stopping", "start_while_stopping is only for service jobs", "remove it")
+    for key in ("start_while_stopping", "start_ahead"):
+        if getattr(update, key) and job.type is not JobType.SERVICE:
+            report.error(key, f"{key} is only for service jobs", "remove it")
     if update.share_data and update.order != START_FIRST:
         report.warn("share_data", "share_data has no effect without start-first", f'order = "{START_FIRST}"')
 

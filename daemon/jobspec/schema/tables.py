@@ -179,6 +179,9 @@ UPDATE = job_block("update", UpdateStrategy, IN_PLACE,
     Key("start_while_stopping",
         "Start a replacement, also in a drain, as soon as the old allocation has begun to stop, if neither has a "
         "static port, a device, or data that it writes.", ALLOWED, own=True),
+    Key("start_ahead",
+        "While new allocations wait for `min_healthy_time`, start the next ones beside their predecessors, if these "
+        "nodes have room. This has the conditions of `prefer_start_first`.", ALLOWED, own=True),
     Key("share_data", "Allow `start-first` although both allocations write to the same volumes or host paths.",
         ALLOWED, own=True),
     Key("probation",

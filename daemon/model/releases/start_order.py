@@ -1,7 +1,7 @@
 """Whether an update starts the replacement of an allocation before it stops the old one, or while it stops. Pure.
 
-Theory: with `prefer_start_first` and `start_while_stopping`, the job states only a wish, because what an image declares
-with VOLUME is known only from its pin. Both versions must allow it, since both run at the same time.
+Theory: with `prefer_start_first`, `start_while_stopping` and `start_ahead`, the job states only a wish, because what
+an image declares with VOLUME is known only from its pin. Both versions must allow it, since both run at the same time.
 """
 
 from collections.abc import Iterable
@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from daemon.model.job import Task, TaskGroup
-from daemon.model.policies import START_FIRST
+from daemon.model.policies import START_FIRST, UpdateStrategy
 from daemon.model.storage.local_data import anonymous_paths, exclusive_data, written_volumes
 from daemon.model.storage.seeds import writable_copies
 
@@ -28,7 +28,17 @@ def starts_first(group: TaskGroup, replaced: Iterable[TaskGroup] = ()) -> bool:
 def starts_while_stopping(group: TaskGroup, replaced: TaskGroup) -> bool:
     """Whether an allocation may start beside a predecessor that is finishing its work."""
     rules = group.update
-    if rules is None or not rules.start_while_stopping or group.once or replaced.once:
+    return rules is not None and rules.start_while_stopping and _may_overlap(rules, group, replaced)
+
+
+def starts_ahead(group: TaskGroup, replaced: TaskGroup) -> bool:
+    """Whether an allocation may start beside its predecessor while earlier ones wait for `min_healthy_time`."""
+    rules = group.update
+    return rules is not None and rules.start_ahead and _may_overlap(rules, group, replaced)
+
+
+def _may_overlap(rules: UpdateStrategy, group: TaskGroup, replaced: TaskGroup) -> bool:
+    if group.once or replaced.once:
         return False
     return rules.order == START_FIRST or not (overlap_obstacle(group) or overlap_obstacle(replaced))
 

@@ -30,7 +30,7 @@ class Replace(msgspec.Struct, frozen=True):
     canary: bool = False
     #: see `Allocation.overlaps`.
     overlaps: str = ""
-    #: the only node that may take it.
+    #: the only node that may take it. If that has no room, nothing has failed.
     to_node: str = ""
     #: the version of the job that it runs. None: the newest.
     version: Job | None = None

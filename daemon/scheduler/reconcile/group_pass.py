@@ -6,7 +6,7 @@ limits the rate of destructive updates and of changed checks, not of placements.
 group's count until they are promoted, and until then the other allocations stay as they are.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 from msgspec.structs import replace
 
@@ -109,7 +109,7 @@ class GroupPass(GroupFacts):
             decision.in_place = job.deployments.healthy_too_late(group.name, sets.untainted)
         total = added + len(decision.in_place) + len(destructive)
         changing = bool(destructive or decision.in_place)
-        self._roll(destructive)
+        self._roll(destructive, waiting)
         self._rebalance()
         overlap.start_first(self, waiting)
         ran = any(not job.outdated(alloc) for alloc in self.allocs)
@@ -363,8 +363,8 @@ class GroupPass(GroupFacts):
     def _was_cut_off(self, alloc: Allocation) -> bool:
         return self.job.batch and alloc.desired_transition.is_cut_off
 
-    def _roll(self, destructive: list[Allocation]) -> None:
-        """Begin as many updates as the deployment permits."""
+    def _roll(self, destructive: list[Allocation], overlapping: Container[str]) -> None:
+        """Begin as many updates as the deployment permits. `overlapping`: those whose predecessor still runs."""
         deployment, decision = self.deployment, self.decision
         budget = spare = 0
         if deployment.open:
@@ -382,6 +382,9 @@ class GroupPass(GroupFacts):
         unused = budget - len(updates)
         budget -= spare
         decision.destructive.extend(updates[:budget])
+        decision.destructive += overlap.ahead(
+            self, [each for each in candidates if each.id not in overlapping]
+        )
         decision.spare = updates[budget:]
         decision.waiting = len(destructive) - len(decision.destructive)
         decision.ignored += decision.waiting

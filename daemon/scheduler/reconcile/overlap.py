@@ -3,13 +3,17 @@
 Theory: the replacement names the old allocation in `overlaps`. The other steps of a pass see only one of the two. That
 is usually the replacement, so it is counted, rescheduled and updated like any allocation, and whatever replaces it
 overlaps the same old one. If the replacement is given up, they see the old allocation again, which has not changed.
+`start_ahead` makes such pairs under either order. They are optional, so they need no room that the order does not.
 """
+
+from itertools import islice
 
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.policies import START_FIRST
+from daemon.model.releases.start_order import starts_ahead
 from daemon.model.scheduling.disruption import Availability, Disruption
 from daemon.model.scheduling.stops import StopReason
 from daemon.scheduler.reconcile.decision import Replace, Stop
@@ -91,6 +95,33 @@ def start_first(at: GroupFacts, waiting: dict[str, Allocation]) -> None:
             decision.stops.append(Stop(old, stop.reason))
     for requests in (decision.destructive, decision.spare, decision.replacements):
         requests[:] = [_ordered(at, each, waiting) for each in requests]
+
+
+def ahead(at: GroupFacts, outdated: list[Allocation]) -> list[Replace]:
+    """The next updates, if the deployment only waits for the `min_healthy_time` of instances that serve."""
+    deployment, rules = at.deployment, at.deployment.strategy
+    if rules is None or not rules.start_ahead or not deployment.open or at.decision.placements:
+        return []
+    unproven = [each for each in at.sets.untainted if deployment.of_active(each) and not each.is_healthy]
+    if not unproven or not all(_is_promising(at, each) for each in unproven):
+        return []
+    count = min(rules.max_parallel, max(0, 2 * rules.max_parallel - len(unproven)))
+    chosen = islice((old for old in outdated if _may_be_joined(at, old)), count)
+    return [Replace(old.index, old, tied=False, overlaps=old.id, to_node=old.node_id) for old in chosen]
+
+
+def _is_promising(at: GroupFacts, new: Allocation) -> bool:
+    has_crashed = new.condition is not None and new.condition.crash is not None
+    return at.pacing.is_serving(new) and not (has_crashed or new.is_unhealthy)
+
+
+def _may_be_joined(at: GroupFacts, old: Allocation) -> bool:
+    """It works, stays where it is, and may run beside the new version."""
+    version = at.job.versions.get(old.job_version)
+    replaced = version.group(old.task_group) if version is not None else None
+    if replaced is None or not starts_ahead(at.group, replaced):
+        return False
+    return at.pacing.status(old) is Availability.AVAILABLE and not old.is_leaving
 
 
 def _ordered(at: GroupFacts, request: Replace, waiting: dict[str, Allocation]) -> Replace:

@@ -58,6 +58,7 @@ class Application:
     auto_revert: bool = False
     auto_promote: bool = False
     order: str = STOP_FIRST
+    starts_ahead: bool = False
     paths: tuple[str, ...] = ("/",)
     #: in place of those for `paths`.
     routes: tuple[Route, ...] = ()
@@ -84,9 +85,9 @@ class Application:
 
 
 APPLICATIONS = (
-    Application("web", count=3, start_s=15, request_s=6, has_variable=True),
+    Application("web", count=3, start_s=15, request_s=6, has_variable=True, starts_ahead=True),
     Application("api", count=2, start_s=4, has_prestart=True, depends_on="db"),
-    Application("worker", count=2, start_s=2, is_autoscaled=True),
+    Application("worker", count=2, start_s=2, is_autoscaled=True, starts_ahead=True),
     Application("db", count=1, start_s=4, size=LARGE, volume_names=("data", "wal"), has_variable=True),
     Application("kv", count=2, start_s=10, volume_names=("shard",)),
 )
@@ -105,6 +106,7 @@ def service_job(app):
         max_parallel=app.max_parallel,
         auto_revert=app.auto_revert,
         auto_promote=app.auto_promote,
+        start_ahead=app.starts_ahead,
         **pacing,
     )
     scaling = ScalingPolicy(min=2, max=4, encamp_target=ScalingTarget(cpu=50, down_after_ns=15 * SECOND))

@@ -19,6 +19,7 @@ from daemon.health.regressions import regressions
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
 from daemon.model.errors import EncampError, InvariantBroken
+from daemon.model.monitoring.condition import Phase
 from daemon.model.monitoring.fault import Subject
 from daemon.model.releases.deployment import Deployment
 from daemon.model.scheduling.evaluation import Evaluation
@@ -127,8 +128,8 @@ class DeploymentController(Controller):
                 self._check_soon(after.id)
 
     def _observe_allocs(self, allocs: Changed[Allocation]) -> None:
-        """Note the active deployments that have a failing allocation."""
-        for _, alloc in allocs:
+        """Note the active deployments that have a failing allocation, and those that may start ahead."""
+        for before, alloc in allocs:
             if alloc is None or not alloc.deployment_id:
                 continue
             row = self._context.state.deployment(alloc.deployment_id)
@@ -142,6 +143,19 @@ class DeploymentController(Controller):
             ):
                 self._failed.add(row.id)
                 self._check_soon(row.id)
+            elif _is_ready(alloc) and not _is_ready(before) and self._may_start_ahead(row, alloc):
+                group = row.task_groups[alloc.task_group]
+                is_last = group.placed_allocs - group.healthy_allocs == 1
+                self._note_progress(row.id, self._context.state.index, is_last=is_last)
+
+    def _may_start_ahead(self, row: Deployment, alloc: Allocation) -> bool:
+        """Whether its group has `start_ahead`, and instances that are not replaced yet."""
+        progress = row.task_groups.get(alloc.task_group)
+        if progress is None or progress.placed_allocs >= progress.desired_total:
+            return False
+        job = self._context.state.job_version(row.namespace, row.job_id, row.job_version)
+        group = job.group(alloc.task_group) if job is not None else None
+        return group is not None and group.update is not None and group.update.start_ahead
 
     def _restarts_may_revert(self, row: Deployment, changed: Allocation) -> bool:
         """Whether the allocation restarts before it was healthy, in a group with `auto_revert`."""
@@ -421,6 +435,10 @@ class DeploymentController(Controller):
             self._soon.update(deployments)
             return False
         return True
+
+
+def _is_ready(alloc: Allocation | None) -> bool:
+    return alloc is not None and alloc.condition is not None and alloc.condition.phase is Phase.READY
 
 
 def _healthy_count(row: Deployment) -> int:
