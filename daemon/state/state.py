@@ -471,6 +471,10 @@ class State:
         """A node's allocations, ended ones too."""
         return self._tables.allocs.by_node(node_id)
 
+    def allocs_present_on(self, node_id: str) -> Iterator[Allocation]:
+        """The allocations that have not ended on this node."""
+        return self._tables.allocs.present_on(node_id)
+
     def allocs_by_eval(self, eval_id: str) -> Iterator[Allocation]:
         """What one evaluation placed."""
         return self._tables.allocs.by_eval(eval_id)

@@ -70,8 +70,8 @@ class Volumes:
         if not self._has_path_users(volume):
             return []
         users = []
-        for alloc in self._tables.allocs.by_node(volume.node_id):
-            if alloc.client_terminal or alloc.namespace != volume.namespace:
+        for alloc in self._tables.allocs.present_on(volume.node_id):
+            if alloc.namespace != volume.namespace:
                 continue
             group = self.group_of(alloc)
             if group is not None and written_by_path(group, volume):
@@ -184,8 +184,8 @@ class Volumes:
 
     def uses(self, volume: DynamicVolume) -> Iterator[tuple[Allocation, VolumeRequest]]:
         """The allocations that have the volume, until they have ended on the node."""
-        for alloc in self._tables.allocs.by_node(volume.node_id):
-            if not alloc.client_terminal and alloc.namespace == volume.namespace:
+        for alloc in self._tables.allocs.present_on(volume.node_id):
+            if alloc.namespace == volume.namespace:
                 for request in self._requests(alloc):
                     is_csi = (
                         request.type == "csi" and volume.name in alloc.allocated_resources.shared.csi_volumes
@@ -203,9 +203,9 @@ class Volumes:
 
     def _colocated_with(self, volume: DynamicVolume) -> Iterator[Allocation]:
         """The allocations on a volume's node whose job has `colocate`, and refers to the volume in any group."""
-        for alloc in self._tables.allocs.by_node(volume.node_id):
+        for alloc in self._tables.allocs.present_on(volume.node_id):
             job = self._tables.jobs.get((alloc.namespace, alloc.job_id))
-            if job is None or not job.colocate or alloc.client_terminal:
+            if job is None or not job.colocate:
                 continue
             if any(used.id == volume.id for used in self.of_job(job)):
                 yield alloc

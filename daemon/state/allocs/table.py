@@ -11,6 +11,7 @@ Not here: rules about who may change what; they are in daemon/state/apply.
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from itertools import filterfalse
 
 from msgspec.structs import replace
 
@@ -172,6 +173,16 @@ class AllocTable:
             if alloc is not None:
                 yield alloc
         yield from self._of((), self._node_rows.get(node_id, {}))
+
+    def present_on(self, node_id: str) -> Iterator[Allocation]:
+        """Those of `by_node` that have not ended there. The others, which may be thousands, are not made."""
+        for slot in filterfalse(self.ended.__contains__, self._node_slots(node_id)):
+            alloc = self._from_slot(slot)
+            if alloc is not None and not alloc.client_terminal:
+                yield alloc
+        for row in map(self.rows.get, sorted(self._node_rows.get(node_id, {}))):
+            if row is not None and not row.alloc.client_terminal:
+                yield self.read(row)
 
     def node_versions(self, node_id: str) -> dict[str, int]:
         """Allocation id -> alloc_modify_index, without making the rows."""

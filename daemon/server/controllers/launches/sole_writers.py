@@ -54,8 +54,8 @@ def has_one_writer(state: State, job: Job, group: TaskGroup, storage: Storage) -
     for node_id in sorted(_node_ids(state, job, group)):
         # a CSI volume is the same on all nodes
         location = "" if storage.volume_type == "csi" else node_id
-        for alloc in state.allocs_by_node(node_id):
-            if alloc.namespace != job.namespace or alloc.client_terminal:
+        for alloc in state.allocs_present_on(node_id):
+            if alloc.namespace != job.namespace:
                 continue
             running_group = state.volumes.group_of(alloc)
             if running_group is not None and storage in _written(alloc.job_id, running_group, alloc.index):
