@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 import httpx
@@ -60,16 +62,32 @@ class Connection:
         server_name = settings.tls.get("tls-server-name")
         self._extensions = {"sni_hostname": server_name} if server_name else {}
         # like the command, it uses no proxy of the environment
-        self._http = httpx.Client(
+        self._new_client = partial(
+            httpx.Client,
             verify=settings.ssl_context(),
             headers=settings.headers(),
             timeout=_TIMEOUT,
             trust_env=False,
-            limits=httpx.Limits(max_keepalive_connections=_AT_ONCE),
         )
+        self._clients = [self._new_client()]
+        self._idle_clients = list(self._clients)
 
     def close(self) -> None:
-        self._http.close()
+        for client in self._clients:
+            client.close()
+
+    @contextmanager
+    def _client(self) -> Iterator[httpx.Client]:
+        """One that no other thread uses: for each request, httpx examines all connections of a client."""
+        try:
+            client = self._idle_clients.pop()
+        except IndexError:
+            client = self._new_client()
+            self._clients.append(client)
+        try:
+            yield client
+        finally:
+            self._idle_clients.append(client)
 
     def request(
         self,
@@ -103,9 +121,10 @@ class Connection:
         self, method: str, url: str, path: str, params: dict[str, Any], body: dict[str, Any]
     ) -> httpx.Response:
         try:
-            response = self._http.request(
-                method, url + path, params=params, extensions=self._extensions, **body
-            )
+            with self._client() as client:
+                response = client.request(
+                    method, url + path, params=params, extensions=self._extensions, **body
+                )
         except (httpx.ConnectError, httpx.ConnectTimeout) as error:
             raise _NotSent(f"cannot connect to {url}: {error}") from None
         except httpx.RequestError as error:
