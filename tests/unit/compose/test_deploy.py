@@ -104,3 +104,29 @@ services:
     assert result.job is not None, render(result.diagnostics)
     groups = [group for group in result.job.task_groups if group.depends_on]
     assert {group.name for group in groups if group.depends_on[0].skip_min_healthy_time} == {"web"}
+
+
+CHECKED = "healthcheck: {test: [CMD, ok]}"
+
+
+@pytest.mark.parametrize(
+    ("lines", "level", "starts_ahead"),
+    [
+        ([CHECKED], 7, True),
+        (["x-encamp: {route: {host: shop.example.com, port: 80}}"], 7, True),
+        ([CHECKED], 6, False),
+        (["restart: always"], 7, False),
+        (["healthcheck: {test: [NONE]}"], 7, False),
+        ([CHECKED, "ports: ['127.0.0.1:80:80']"], 7, False),
+        *(
+            ([CHECKED, f"deploy: {{update_config: {{{pace}}}}}"], 7, False)
+            for pace in ("delay: 5s", "monitor: 5s", "parallelism: 1", "order: stop-first")
+        ),
+    ],
+)
+def test_replicas_start_ahead_if_they_show_readiness_and_the_file_sets_no_pace(
+    tmp_path, lines, level, starts_ahead
+):
+    text = "services:\n  web:\n    image: web\n" + "".join(f"    {line}\n" for line in lines)
+    result = read(tmp_path, text, lambda *_: ClusterFacts(common_level=level))
+    assert canonicalize(result.job).task_groups[0].update.start_ahead is starts_ahead
