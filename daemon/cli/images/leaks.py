@@ -16,6 +16,7 @@ from pathlib import Path, PurePath
 from daemon.cli.images.dockerfile import names_file
 from daemon.cli.images.saved import SavedImage
 from daemon.cli.terminal.text import clean
+from daemon.cli.user_cache import cache_folder
 from daemon.folders.env_files import BYTES_MAX, content_of, env_files_below, is_template, secret_in
 from daemon.model.errors import InvalidInput
 
@@ -102,10 +103,9 @@ class EnvFiles:
         return self._by_content.get(content) or tuple(edited)
 
     def _record(self, layer: str) -> Path:
-        cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
         sought = [*sorted(self._by_content), *map(os.fsencode, sorted(self._own_lines))]
         name = hashlib.sha256(b"\0".join([layer.encode(), *sought])).hexdigest()
-        return Path(cache, "encamp", "clean-layers", name)
+        return cache_folder("clean-layers") / name
 
     def _remember(self, layer: str) -> None:
         # without a cache, the layer is read again

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from functools import partial
+from functools import cached_property, partial
 from itertools import islice
 
 from msgspec.structs import replace
@@ -11,8 +11,9 @@ from daemon.cli.connection.session import Session
 from daemon.cli.terminal.meter import Meter
 from daemon.cli.terminal.text import clean
 from daemon.cli.uploads import transfer
+from daemon.cli.uploads.known_parts import KnownParts
 from daemon.folders import FolderError
-from daemon.folders.parts import ENTRIES_MAX, File, artifact_files, read_parts
+from daemon.folders.parts import ENTRIES_MAX, File, Part, artifact_files, read_parts
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.storage.upload import Blob, Upload, UploadKind, content_id
 from plugins.sizes import size
@@ -30,14 +31,20 @@ class FolderUpload:
         #: the env files of an artifact's folder.
         self._left_out: list[str] = []
         with _reading(source):
-            listed = list(islice(files, ENTRIES_MAX + 1))
+            self._files = list(islice(files, ENTRIES_MAX + 1))
+            self._known = KnownParts(self._files)
             if session is not None:
-                transfer.SizeLimit(session).require(sum(file.facts.st_size for file in listed), "it")
-            parts = read_parts(listed)
-        blobs = tuple(Blob(digest=part.digest, size=part.size) for part in parts)
-        self._parts = dict(zip(blobs, parts, strict=True))
+                transfer.SizeLimit(session).require(sum(file.facts.st_size for file in self._files), "it")
+            blobs = self._known.recall() or tuple(map(_blob_of, self._parts))
         self._manifest = Upload(kind=UploadKind.FOLDER, parts=blobs)
         self.id = content_id(self._manifest)
+
+    @cached_property
+    def _parts(self) -> list[Part]:
+        """Raises: FolderError, OSError."""
+        parts = read_parts(self._files)
+        self._known.remember([_blob_of(part) for part in parts])
+        return parts
 
     @classmethod
     def of_artifact(cls, source: str, path: str, session: Session | None) -> FolderUpload:
@@ -73,9 +80,12 @@ class FolderUpload:
                 return
 
     def _send_missing(self, session: Session, meanwhile: Callable[[], None]) -> None:
-        missing = transfer.survey(session, self._parts).missing
+        missing = transfer.survey(session, self._manifest.parts).missing
         if not missing:
             return
+        parts = {_blob_of(part): part for part in self._parts}
+        if not parts.keys() >= {*missing}:
+            raise FolderError("it has changed while it was read; run the command again")
         missing_bytes = sum(blob.size for blob in missing)
         line = f"Uploading {size(missing_bytes)} of the folder {self._source} ({size(self._manifest.size)})"
         session.console.progress([clean(line)])
@@ -88,16 +98,23 @@ class FolderUpload:
                 at_bytes = before_bytes + more_bytes
                 meter.show(f"{size(at_bytes)} of {size(missing_bytes)}", at_bytes, missing_bytes)
 
-            transfer.send_small(session, map(self._with_content, small), partial(progress, 0))
+            transfer.send_small(
+                session, ((blob, _content_of(parts[blob])) for blob in small), partial(progress, 0)
+            )
             done_bytes = sum(blob.size for blob in small)
             for blob in large:
-                with self._parts[blob].open() as file:
+                with parts[blob].open() as file:
                     transfer.send(session, blob, file, partial(progress, done_bytes))
                 done_bytes += blob.size
 
-    def _with_content(self, blob: Blob) -> tuple[Blob, bytes]:
-        with self._parts[blob].open() as file:
-            return blob, file.read()
+
+def _blob_of(part: Part) -> Blob:
+    return Blob(digest=part.digest, size=part.size)
+
+
+def _content_of(part: Part) -> bytes:
+    with part.open() as file:
+        return file.read()
 
 
 @contextmanager

@@ -7,6 +7,8 @@ at its file and its new lease.
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import AsyncExitStack
+from itertools import batched
 from pathlib import Path
 from weakref import WeakValueDictionary
 
@@ -89,11 +91,16 @@ class BlobStore:
     async def hold(self, space: str, digests: Iterable[str]) -> dict[str, Stored]:
         """What there is of each blob. That is kept for a day."""
         held = {}
-        for digest in digests:
-            key = BlobKey(space, digest)
-            async with self._lock(key):
-                held[digest] = await self.stored(key)
-                self._renew(key, held[digest])
+        # in one order, so that no two callers wait for each other
+        for some in batched(sorted({*digests}), PIECES_MAX, strict=False):
+            keys = [BlobKey(space, digest) for digest in some]
+            async with AsyncExitStack() as locks:
+                for key in keys:
+                    await locks.enter_async_context(self._lock(key))
+                found: list[Stored] = await self._on_disk(list, map(self.files.stored, keys))
+                for key, stored in zip(keys, found, strict=True):
+                    held[key.digest] = stored
+                    self._renew(key, stored)
         return held
 
     def _renew(self, key: BlobKey, stored: Stored) -> None:
