@@ -15,6 +15,7 @@ WORKLOADS = (
     "laptop",
     "network",
     "database",
+    "rehearsal",
     "beside",
     "batch",
     "groups",

@@ -5,8 +5,11 @@ Each agent has a network namespace of its own, so nothing can be downloaded. Nee
 
 import compileall
 import os
+import statistics
+import subprocess
 import tempfile
 import time
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -26,6 +29,7 @@ INPUTS, WORK_S = 1000, 0.2
 #: the inputs of a run that is timed until its first one, and of the smaller run that the servers' CPU is measured for.
 FIRST_INPUTS, FEW_INPUTS = 100, 100
 GROWTH = 10
+FILES, FILE_BYTES, TURNS = 20_000, 2000, 3
 
 
 def run(scale: float) -> list[Figure]:
@@ -39,7 +43,7 @@ def run(scale: float) -> list[Figure]:
     with tempfile.TemporaryDirectory(prefix="encamp-bench-") as directory:
         top = Path(directory)
         make_keys(top)
-        return [throughput(top, scale), first_input(top, scale), servers_cpu(top, scale)]
+        return [measure(top, scale) for measure in (throughput, first_input, large_folder, servers_cpu)]
 
 
 def obstacle() -> str:
@@ -52,8 +56,15 @@ def obstacle() -> str:
 
 
 def throughput(top: Path, scale: float) -> Figure:
-    """The same inputs with each program in turn."""
+    """The turn with the median ratio."""
     project = Project(top / "throughput", max(2, round(INPUTS * scale)), WORK_S)
+    turns = [throughput_turn(top, project) for _ in range(max(1, round(TURNS * scale)))]
+    median = sorted(turns, key=lambda figure: figure.value)[len(turns) // 2]
+    return replace(median, repeats=[figure.value for figure in turns])
+
+
+def throughput_turn(top: Path, project: Project) -> Figure:
+    """The same inputs with each program in turn."""
     cores = len(os.sched_getaffinity(0))
     seconds = {"xargs": batch_peers.xargs_s(project, cores)}
     with running(ENCAMP, "both", top) as agent:
@@ -99,6 +110,41 @@ def first_input(top: Path, scale: float) -> Figure:
         includes=f"from the start of `batch run` until a script runs, for an unchanged folder with a dependency and "
         f"{project.count} inputs, on an agent at rest",
         phases={"the first run, s": building_s, "a run right after it, s": at_once_s},
+    )
+
+
+def large_folder(top: Path, scale: float) -> Figure:
+    """The first run uploads the folder, and is not counted."""
+    folder, count = top / "large", max(2, round(FILES * scale))
+    for number in range(count):
+        (folder / str(number // 100)).mkdir(parents=True, exist_ok=True)
+        (folder / str(number // 100) / str(number)).write_bytes(os.urandom(FILE_BYTES))
+    ours_s, theirs_s = [], []
+    with running(ENCAMP, "both", top) as agent:
+        agent.until_ready()
+        for turn in range(1 + TURNS):
+            # sleep: the digest of a file that has only just changed is not remembered
+            time.sleep(3)
+            began_s = time.monotonic()
+            done = agent.run(f"batch run -detach -name turn-{turn} -- true", cwd=folder, limit_s=LIMIT_S)
+            ours_s.append(time.monotonic() - began_s)
+            assert done.returncode == 0, done.stderr
+            assert agent.run(f"batch results turn-{turn}", cwd=folder, limit_s=LIMIT_S).returncode == 0
+            began_s = time.monotonic()
+            subprocess.run(["sh", "-c", "tar c . | sha256sum"], cwd=folder, capture_output=True, check=True)
+            theirs_s.append(time.monotonic() - began_s)
+    median_s, reference_s = statistics.median(ours_s[1:]), statistics.median(theirs_s[1:])
+    return Figure(
+        name="batch.large_folder",
+        value=1000 * median_s,
+        unit="ms",
+        better="lower",
+        includes=f"`batch run -detach` as a process, in an unchanged folder with {count} files of {FILE_BYTES} bytes",
+        phases={
+            "tar and sha256sum, s": reference_s,
+            "ratio": median_s / reference_s,
+            "the first run, s": ours_s[0],
+        },
     )
 
 

@@ -24,6 +24,7 @@ from tests.meta.bench.everyday.database import database
 from tests.meta.bench.everyday.log_lines import log_lines
 from tests.meta.bench.everyday.private_network import PRIVATE_NETWORK
 from tests.meta.bench.everyday.products import FILES, PEERS, PRODUCTS, SHARE, Encamp
+from tests.meta.bench.everyday.rehearsal import rehearsal
 from tests.meta.bench.everyday.shipping import SHIPPING
 from tests.meta.bench.everyday.work import WORKLOADS
 from tests.meta.bench.http_api import CACHE
@@ -37,7 +38,13 @@ _PACKAGES = (
     " wireguard-tools wireguard-go iperf3 wrk nginx caddy"
     " postgresql restic patroni python3-etcd etcd-server etcd-client"
 )
-_ALL = WORKLOADS | SHIPPING | ACCESS | PRIVATE_NETWORK | {"database": database, "log_lines": log_lines}
+_ALL = (
+    WORKLOADS
+    | SHIPPING
+    | ACCESS
+    | PRIVATE_NETWORK
+    | {work.__name__: work for work in (database, log_lines, rehearsal)}
+)
 
 
 def main():

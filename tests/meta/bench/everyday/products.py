@@ -110,6 +110,7 @@ class Encamp(_WithJobFiles):
         "private_network",
         "database",
         "log_lines",
+        "rehearsal",
     )
     project_commands = (("encamp", "deploy compose.yaml"),)
 
