@@ -8,6 +8,7 @@ import os
 import struct
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from plugins import syscalls
@@ -31,8 +32,8 @@ class Watches:
         self._fd = -1
         self._handlers: dict[int, Handler] = {}
 
-    def add(self, path: str, mask: int, handler: Handler) -> int:
-        """Returns the number of the watch. Raises: OSError."""
+    def add(self, path: str, mask: int, handler: Handler) -> Callable[[], None]:
+        """Returns a function that ends the watch, if it has not ended. Raises: OSError."""
         if self._fd < 0:
             self._fd = syscalls.inotify_init()
             asyncio.get_running_loop().add_reader(self._fd, self.deliver)
@@ -41,11 +42,12 @@ class Watches:
             self._handlers[number] = handler
         finally:
             self._close_if_idle()
-        return number
+        return partial(self._remove, number, handler)
 
-    def remove(self, number: int) -> None:
-        """Idempotent."""
-        if self._handlers.pop(number, None) is not None:
+    def _remove(self, number: int, handler: Handler) -> None:
+        # a new instance gives out the same numbers again
+        if self._handlers.get(number) is handler:
+            del self._handlers[number]
             with suppress(OSError):  # it has just ended
                 syscalls.inotify_rm_watch(self._fd, number)
             self._close_if_idle()

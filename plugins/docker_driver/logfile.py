@@ -80,7 +80,7 @@ class LogFiles:
         self._format = form
         self._watches = watches
         self._changed = changed
-        self._file_watch = self._folder_watch = -1
+        self._unwatch_file = self._unwatch_folder = lambda: None
         #: those that are not read to their end, the newest first.
         self._files: list[_Records] = []
         self._has_renamed = False
@@ -89,7 +89,7 @@ class LogFiles:
 
     def __enter__(self) -> Self:
         """Raises: Overtaken, OSError."""
-        self._folder_watch = self._watches.add(self._folder, inotify.APPEAR, self._on_name)
+        self._unwatch_folder = self._watches.add(self._folder, inotify.APPEAR, self._on_name)
         try:
             for path in (self._path, *self._older_paths()):
                 self._open(path)
@@ -101,8 +101,8 @@ class LogFiles:
         return self
 
     def __exit__(self, *about: object) -> None:
-        self._watches.remove(self._file_watch)
-        self._watches.remove(self._folder_watch)
+        self._unwatch_file()
+        self._unwatch_folder()
         self._keep(0)
 
     def _older_paths(self) -> list[str]:
@@ -134,13 +134,13 @@ class LogFiles:
         self._watches.deliver()
         self._changed.clear()
         path = f"/proc/self/fd/{self._files[0].file.fileno()}"
-        self._file_watch = self._watches.add(
+        self._unwatch_file = self._watches.add(
             path, inotify.MODIFY | inotify.ONCE, lambda _: self._changed.set()
         )
 
     def advance(self) -> None:
         """Go on with the successor, after all was read. Raises: Overtaken, OSError."""
-        self._watches.remove(self._file_watch)
+        self._unwatch_file()
         self._keep(0)
         self._open(self._path)
         if self.successors > 1:
