@@ -296,7 +296,7 @@ class _Description(NamedTuple):
 
 def _describe(name: str, base: Base | None = None) -> _Description:
     """The questions are asked at once, because `docker` takes a tenth of a second to start. Raises: Conflict."""
-    with ThreadPoolExecutor() as threads:
+    with ThreadPoolExecutor(2) as threads:
         asked_image = threads.submit(LocalImage.named, name)
         asked_history = threads.submit(history_of, name)
         in_engine = layers_of(_inspected(base.name) or {}) if base else []

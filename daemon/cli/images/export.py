@@ -78,7 +78,7 @@ def _exported(image: LocalImage, wanted: Collection[str], *, may_push: bool) -> 
     parent = "/var/tmp" if "TMPDIR" not in os.environ and os.access("/var/tmp", os.W_OK) else None
     with (
         tempfile.TemporaryDirectory(prefix="encamp-image-", dir=parent) as folder,
-        ThreadPoolExecutor() as aside,
+        ThreadPoolExecutor(1) as aside,
     ):
         if may_push and (pushed := _pushed(image, wanted, Path(folder), aside)) is not None:
             yield pushed
