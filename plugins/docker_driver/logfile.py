@@ -11,6 +11,7 @@ import gzip
 import os
 import re
 import zlib
+from collections.abc import Callable
 from typing import Any, Final, Self
 
 from plugins import inotify
@@ -80,7 +81,7 @@ class LogFiles:
         self._format = form
         self._watches = watches
         self._changed = changed
-        self._unwatch_file = self._unwatch_folder = lambda: None
+        self._unwatch_file: Callable[[], None] = lambda: None
         #: those that are not read to their end, the newest first.
         self._files: list[_Records] = []
         self._has_renamed = False
