@@ -47,12 +47,12 @@ class _Records:
         self._head = self._rest = b""
 
     def begins_by(self, stamp: str) -> bool:
-        """Whether its first message has this time, or an earlier one. Only before `take`."""
+        """Whether its first message has this time, or an earlier one. Only before `read_records`."""
         records, _ = self._format.split(self._read())
         self.file.seek(0)
         return bool(records) and self._format.parse(records[0]).stamp <= stamp
 
-    def take(self) -> list[bytes]:
+    def read_records(self) -> list[bytes]:
         """The next records; none at the end. Raises: Overtaken."""
         data = self._rest + self._read()
         # with `max-file` 1, Docker may empty the file, and write it again
@@ -159,7 +159,7 @@ class LogFiles:
         Raises: Overtaken, FrameError, OSError.
         """
         while True:
-            if records := self._files[-1].take():
+            if records := self._files[-1].read_records():
                 if self._format.parse(records[-1]).stamp >= since:
                     return [self._format.parse(record) for record in records]
             elif len(self._files) > 1:

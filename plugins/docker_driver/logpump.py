@@ -273,7 +273,7 @@ class LogPump:
             files.watch()
             is_replaced, has_ended = files.successors, self._ended.is_set()
             while messages := await self._in_pool(partial(files.read, since)):
-                await self._take(messages, again, resume, bucket)
+                await self._write_new(messages, again, resume, bucket)
             if is_replaced:
                 files.advance()
             elif has_ended:
@@ -334,12 +334,14 @@ class LogPump:
                 messages = reader.feed(chunk) if chunk else reader.finish()
                 if not chunk and messages and (self._abandoned or await self._is_running()):
                     return  # the connection broke inside a line, which will come again
-                await self._take(messages, again, resume, bucket)
+                await self._write_new(messages, again, resume, bucket)
                 self._tell_complaints(reader.complaints)
                 if not chunk:
                     return
 
-    async def _take(self, messages: list[Message], again: Resume, resume: Resume, bucket: Bucket) -> None:
+    async def _write_new(
+        self, messages: list[Message], again: Resume, resume: Resume, bucket: Bucket
+    ) -> None:
         """Write what `again` accepts, and move `resume` behind it."""
         fresh = again.accept(messages)
         if again.gap:

@@ -18,7 +18,7 @@ from daemon.folders.parts import File
 from daemon.model.base import NS_PER_S
 from daemon.model.storage.upload import Blob
 
-#: less than both is read about as quickly as it is looked up.
+#: a folder below both limits is read too quickly to need a cache.
 _FILES_MIN, _BYTES_MIN = 1000, 100 << 20
 #: FAT has the largest steps.
 _SETTLED_NS = 2 * NS_PER_S

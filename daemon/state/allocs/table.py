@@ -175,7 +175,7 @@ class AllocTable:
         yield from self._of((), self._node_rows.get(node_id, {}))
 
     def present_on(self, node_id: str) -> Iterator[Allocation]:
-        """Those of `by_node` that have not ended there. The others, which may be thousands, are not made."""
+        """A node's allocations that have not ended on it. Most ended ones are skipped without being decoded."""
         for slot in filterfalse(self.ended.__contains__, self._node_slots(node_id)):
             alloc = self._from_slot(slot)
             if alloc is not None and not alloc.client_terminal:

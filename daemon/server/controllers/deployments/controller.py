@@ -6,7 +6,7 @@ state says whether allocations have become healthy since the job's last evaluati
 
 The evaluations of one check share one log entry, and so do its replacements. An evaluation for newly healthy
 allocations waits for a moment, because there may be more of them, and comes at most once in EVAL_GAP_S. The one
-that ends the deployment does not wait.
+that ends the deployment does not wait. With `start_ahead`, an allocation that passes its checks counts as progress too.
 """
 
 import asyncio
